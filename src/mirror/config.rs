@@ -9,13 +9,22 @@ use highwater_broker::topics::is_internal;
 use highwater_config::{FILE_BYTES_MAX, parse_properties, resolve_client_placeholders};
 use highwater_env::{self as env, FileSystem};
 use highwater_kafka_client::ClusterOptions;
+use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::warn;
 use highwater_security::{ClientProperties, ClientSecurity};
 
 use crate::patterns::{ALL, INTERNAL, Patterns, Selection};
 
-/// For connecting, for each response, and for retries while a leader moves.
+/// For connecting, for a silent source, and for retries while a leader moves.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The properties of clients whose names resemble a selection.
+const HARMLESS_KEYS: [&str; 4] = [
+    "allow.auto.create.topics",
+    "auto.include.jmx.reporter",
+    "exclude.internal.topics",
+    "topic.metadata.",
+];
 
 #[derive(Clone, Debug)]
 pub struct MirrorConfig {
@@ -36,7 +45,18 @@ impl MirrorConfig {
         let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
         let entries = parse_properties(&bytes.ok_or("no such file")?);
         let entries = entries.map_err(|error| error.to_string())?;
-        Self::parse(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+        let mut properties = Properties::new();
+        for entry in entries {
+            let is_changed = properties.get(&entry.key).is_some_and(|value| *value != entry.value);
+            if is_changed && (is_selection(&entry.key) || entry.key == "bootstrap.servers") {
+                return Err(format!(
+                    "line {}: {} is set a second time; put all its values on one line",
+                    entry.line, entry.key
+                ));
+            }
+            properties.insert(entry.key, entry.value);
+        }
+        Self::parse(properties)
     }
 
     fn parse(mut properties: Properties) -> Result<Self, String> {
@@ -68,7 +88,11 @@ impl MirrorConfig {
         })
     }
 
+    /// The schemas come with any topic, since a registry without them would issue their ids again.
     pub(crate) fn selects_topic(&self, name: &str) -> bool {
+        if name == SCHEMAS_TOPIC && !self.topics.include.is_empty() {
+            return !self.topics.exclude.matches(name);
+        }
         !is_internal(name) && self.topics.contains(name)
     }
 }
@@ -93,10 +117,7 @@ fn check_unused(keys: impl Iterator<Item = String>) -> Result<Vec<String>, Strin
     let mut unused = Vec::new();
     let is_plain = |letter: char| letter.is_ascii_lowercase() || ".-_".contains(letter);
     for key in keys {
-        let lowercase = key.to_lowercase();
-        if ["topic", "groups", "acl"].iter().any(|prefix| lowercase.starts_with(prefix))
-            || ["include", "exclude"].iter().any(|word| lowercase.contains(word))
-        {
+        if is_selection(&key) {
             return Err(format!(
                 "unknown key {key}; the selections are topics.include, topics.exclude, \
                  groups.include, groups.exclude, topic.properties.exclude and acls.include"
@@ -108,6 +129,30 @@ fn check_unused(keys: impl Iterator<Item = String>) -> Result<Vec<String>, Strin
         unused.push(key.to_owned());
     }
     Ok(unused)
+}
+
+/// True for the mirror's selections, and for those of MirrorMaker and similar tools.
+fn is_selection(key: &str) -> bool {
+    const PREFIXES: [&str; 3] = ["topic", "groups", "acl"];
+    const SUFFIXES: [&str; 2] = ["topics", "groups"];
+    const WORDS: [&str; 9] = [
+        "->",
+        "include",
+        "exclude",
+        "whitelist",
+        "blacklist",
+        "allowlist",
+        "denylist",
+        "blocklist",
+        "filter",
+    ];
+    let key = key.to_lowercase();
+    if HARMLESS_KEYS.iter().any(|harmless| key.contains(harmless)) {
+        return false;
+    }
+    PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        || SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
+        || WORDS.iter().any(|word| key.contains(word))
 }
 
 #[cfg(test)]
@@ -122,9 +167,17 @@ mod tests {
     #[test]
     fn internal_topics_are_never_selected() {
         let default = parse(&[]).unwrap();
-        assert!(default.selects_topic("_schemas") && !default.selects_topic("__own"));
+        assert!(default.selects_topic("_schemas") && default.selects_topic("__own"));
+        assert!(!default.selects_topic("__remote_log_metadata"));
         let all = parse(&[("topics.exclude", "")]).unwrap();
         assert!(all.selects_topic("__own") && !all.selects_topic("__consumer_offsets"));
+    }
+
+    #[test]
+    fn the_properties_of_clients_are_tolerated() {
+        for key in ["exclude.internal.topics", "topic.metadata.refresh.interval.ms", "group.id"] {
+            assert_eq!(parse(&[(key, "1")]).unwrap().unused_keys, [key]);
+        }
     }
 
     #[test]
@@ -138,6 +191,11 @@ mod tests {
             ("group.exclude", "test"),
             ("TOPICS_EXCLUDE", "test"),
             ("exclude.topics", "test"),
+            ("old->new.topics", "orders"),
+            ("old.topics", "orders"),
+            ("whitelist", "orders"),
+            ("topics.blacklist", "pii"),
+            ("topic.blacklist", "pii"),
             ("acls.include", "orders"),
             ("security.protocol", "TLS"),
         ] {

@@ -89,6 +89,7 @@ impl Context {
         let unused = unused.map(String::as_str).collect::<Vec<_>>().join(", ");
         let note = Problem::other(&unused).during("these keys of the mirror's file have no effect");
         status.set_note("file", (!unused.is_empty()).then(|| note.to_string()));
+        status.set_note("excluded", shared.config.as_ref().and_then(note_excluded));
         Self {
             destination,
             shared,
@@ -186,6 +187,13 @@ impl Context {
         };
         Ok(self.change_states([name.clone()], fail)?)
     }
+}
+
+fn note_excluded(config: &MirrorConfig) -> Option<String> {
+    let mut names = config.topics.include.names();
+    names.retain(|name| !config.selects_topic(name));
+    let what = "these topics of topics.include are internal or match topics.exclude";
+    (!names.is_empty()).then(|| Problem::other(names.join(", ")).during(what).to_string())
 }
 
 /// Why a topic cannot be mirrored without a decision.

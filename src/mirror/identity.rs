@@ -10,6 +10,8 @@ pub(crate) struct BatchIdentity {
     pub(crate) origin: BatchOrigin,
     pub(crate) max_timestamp: Timestamp,
     checksum: u32,
+    /// Redpanda's compaction clears this flag in a committed batch.
+    is_transactional: bool,
     /// A cleaner may have rewritten it.
     may_be_cleaned: bool,
 }
@@ -41,6 +43,7 @@ impl BatchIdentity {
             },
             max_timestamp: batch.max_timestamp(),
             checksum: header.map_or_else(legacy_checksum, |header| header.crc),
+            is_transactional: header.is_some_and(|header| header.is_transactional()),
             may_be_cleaned: match header {
                 Some(header) => {
                     header.records_count <= header.last_offset_delta
@@ -58,8 +61,11 @@ impl BatchIdentity {
         let was_removed = source_origin.base_offset > local_origin.last_offset;
         // The cleaner of Kafka 4 converts old messages.
         let was_converted = local_origin.producer.is_none() && source_origin.producer.is_some();
-        let is_same = local_origin == source_origin
-            && (self.checksum == source.checksum || self.may_be_cleaned || source.may_be_cleaned);
+        let may_be_rewritten = self.may_be_cleaned
+            || source.may_be_cleaned
+            || (self.is_transactional && !source.is_transactional);
+        let is_same =
+            local_origin == source_origin && (self.checksum == source.checksum || may_be_rewritten);
         !(was_removed || was_converted || is_same)
     }
 }

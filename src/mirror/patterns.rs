@@ -11,9 +11,10 @@ const COMPILED_BYTES_MAX: usize = 8 << 20;
 const PREFIX: &str = "^(?:";
 const SUFFIX: &str = ")$";
 pub(crate) const ALL: &str = ".*";
-pub(crate) const INTERNAL: &str = "__.*";
+/// The topics in which Kafka's tiered storage, Amazon MSK and Redpanda keep their own state.
+pub(crate) const INTERNAL: &str = "__remote_log_metadata,__amazon_msk_.*,__redpanda[.].*";
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Patterns(RegexSet);
 
 /// The names that match `include` and not `exclude`.
@@ -50,12 +51,32 @@ impl Patterns {
         self.0.is_match(name)
     }
 
+    /// True if one of the patterns is `.*`.
+    pub(crate) fn matches_all(&self) -> bool {
+        self.written().any(|pattern| pattern == ALL)
+    }
+
+    /// The patterns that are plain names. A dot in one counts as itself.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let unescaped = self.written().map(|pattern| pattern.replace("\\.", "."));
+        unescaped.filter(|pattern| pattern.chars().all(is_plain)).collect()
+    }
+
+    /// True if every pattern is a plain name, so that a listing is not needed to find its matches.
+    pub(crate) fn has_only_names(&self) -> bool {
+        self.names().len() == self.0.len()
+    }
+
+    fn written(&self) -> impl Iterator<Item = &str> {
+        let anchored = self.0.patterns().iter();
+        anchored.map(|pattern| &pattern[PREFIX.len()..pattern.len() - SUFFIX.len()])
+    }
+
     /// The patterns that match none of `names`.
     fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<&str> {
         let matched: BTreeSet<_> = names.flat_map(|name| self.0.matches(name)).collect();
-        let anchored = self.0.patterns().iter().enumerate();
-        let unmatched = anchored.filter(|(index, _)| !matched.contains(index));
-        unmatched.map(|(_, pattern)| &pattern[PREFIX.len()..pattern.len() - SUFFIX.len()]).collect()
+        let unmatched = self.written().enumerate().filter(|(index, _)| !matched.contains(index));
+        unmatched.map(|(_, pattern)| pattern).collect()
     }
 }
 
@@ -73,13 +94,21 @@ impl Selection {
         let lists = [("include", &self.include), ("exclude", &self.exclude)];
         let unmatched = lists.into_iter().flat_map(|(key, patterns)| {
             let unmatched = patterns.unmatched(names.clone()).into_iter();
-            let written = unmatched.filter(|pattern| ![ALL, INTERNAL].contains(pattern));
+            let written = unmatched.filter(|pattern| !is_default(pattern));
             written.map(move |pattern| format!("{pattern} in {kind}s.{key}"))
         });
         let list = unmatched.collect::<Vec<_>>().join(", ");
         let note = Problem::other(format!("no {kind} of the source matches {list}"));
         (!list.is_empty()).then(|| note.to_string())
     }
+}
+
+fn is_default(pattern: &str) -> bool {
+    pattern == ALL || split(INTERNAL).any(|default| default == pattern)
+}
+
+fn is_plain(letter: char) -> bool {
+    letter.is_alphanumeric() || "._-:/@ ".contains(letter)
 }
 
 /// Splits at the commas that are not inside braces, as in `a{1,3}`.

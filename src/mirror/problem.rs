@@ -33,6 +33,20 @@ impl Problem {
     }
 }
 
+/// Names the first items, and counts the others. Returns `None` if there is none.
+pub(crate) fn some_of(
+    mut items: impl Iterator<Item = impl Display>,
+    separator: &str,
+) -> Option<String> {
+    const NAMED_MAX: usize = 50;
+    let named: Vec<_> = items.by_ref().take(NAMED_MAX).map(|item| item.to_string()).collect();
+    match items.count() {
+        _ if named.is_empty() => None,
+        0 => Some(named.join(separator)),
+        more => Some(format!("{} and {more} more", named.join(separator))),
+    }
+}
+
 impl Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)

@@ -26,6 +26,10 @@ pub(crate) struct Status {
     pub(crate) offsets_read_at: Option<Duration>,
     /// The monotonic time until which a quota at the source holds up a fetcher.
     pub(crate) throttled_until: Option<Duration>,
+    /// The monotonic time at which the fetch in flight to each broker began.
+    pub(crate) fetching_since: BTreeMap<i32, Duration>,
+    /// The source lists `__consumer_offsets`.
+    pub(crate) has_group_topic: bool,
     /// How often the list of topics has been read.
     pub(crate) listings: u64,
     pub(crate) problems: BTreeMap<Part, Problem>,

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use highwater_types::{LeaderEpoch, Timestamp};
+use highwater_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::broker::BrokerSettings;
 use super::tiering::is_tiering_config;
@@ -20,6 +20,7 @@ const REFRESH_INTERVAL: &str = "mirror.metadata.refresh.interval.ms";
 pub const STATE_PREFIX: &str = "highwater.mirror.";
 const STATE: &str = "highwater.mirror.state";
 const SOURCE: &str = "highwater.mirror.source.cluster.id";
+const SOURCE_TOPIC_ID: &str = "highwater.mirror.source.topic.id";
 const CHANGED_AT: &str = "highwater.mirror.changed.at";
 const CAUGHT_UP_AT: &str = "highwater.mirror.caught.up.at";
 const ERROR: &str = "highwater.mirror.error";
@@ -43,6 +44,9 @@ pub enum MirrorState {
 pub struct MirroredTopic {
     pub state: MirrorState,
     pub source_cluster_id: String,
+    /// Set if the topic has an id of its own, because the source had none. It is zero until the
+    /// source has one.
+    pub source_topic_id: Option<TopicId>,
     /// When the mirroring began or, in the state `Stopped`, ended. The offsets that the mirror has
     /// copied carry it as their commit timestamp.
     pub changed_at: Timestamp,
@@ -83,6 +87,7 @@ impl MirroredTopic {
         Self {
             state: MirrorState::Mirroring,
             source_cluster_id: source_cluster_id.to_owned(),
+            source_topic_id: None,
             // A client's commit in this millisecond must not look like a copied one.
             changed_at: Timestamp::new(now.get() - 1),
             caught_up_at: now,
@@ -116,6 +121,7 @@ impl MirroredTopic {
         Some(Self {
             state: MirrorState::of(overrides)?,
             source_cluster_id: overrides.get(SOURCE).cloned().unwrap_or_default(),
+            source_topic_id: overrides.get(SOURCE_TOPIC_ID).and_then(|id| id.parse().ok()),
             changed_at: Timestamp::new(time(CHANGED_AT)),
             caught_up_at: Timestamp::new(time(CAUGHT_UP_AT)),
             error: overrides.get(ERROR).cloned(),
@@ -129,6 +135,7 @@ impl MirroredTopic {
         let values = [
             (STATE, Some(topic.state.name().to_owned())),
             (SOURCE, Some(topic.source_cluster_id.clone())),
+            (SOURCE_TOPIC_ID, topic.source_topic_id.map(|id| id.to_string())),
             (CHANGED_AT, Some(topic.changed_at.to_string())),
             (CAUGHT_UP_AT, Some(topic.caught_up_at.to_string())),
             (ERROR, topic.error.clone()),

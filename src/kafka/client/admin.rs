@@ -1,7 +1,9 @@
 //! Metadata, CreateTopics and DeleteTopics requests.
 
+use std::collections::HashMap;
+
 use highwater_kafka::codec;
-use highwater_types::Uuid;
+use highwater_types::{LeaderEpoch, Uuid};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -16,6 +18,7 @@ use super::retry::RetryPolicy;
 use super::{Client, ClientError};
 
 const METADATA_VERSION: i16 = 12;
+const RELIABLE_EPOCHS_FROM: i16 = 9;
 const CREATE_TOPICS_VERSION: i16 = 7;
 const DELETE_TOPICS_VERSION: i16 = 6;
 /// The first DeleteTopics version that identifies a topic by name or id in a struct.
@@ -125,6 +128,39 @@ impl Client {
         topics: Topics<'_>,
         auto_create: AutoCreate,
     ) -> Result<ClusterDescription, ClientError> {
+        describe(self.request_metadata(topics, auto_create).await?)
+    }
+
+    /// Returns a result for each name, without creating any topic.
+    pub async fn describe_each(
+        &mut self,
+        names: &[&str],
+    ) -> Result<Vec<Result<TopicDescription, ClientError>>, ClientError> {
+        let response = self.request_metadata(Topics::Named(names), AutoCreate::Refused).await?;
+        let topics = response.topics.iter();
+        let by_name: HashMap<&str, _> =
+            topics.filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic))).collect();
+        let results = names.iter().map(|name| match by_name.get(name) {
+            Some(topic) => describe_topic(topic),
+            None => Err(self.connection.malformed("the response lacks a topic")),
+        });
+        Ok(results.collect())
+    }
+
+    /// The epoch to send as the current one. Before Kafka 2.4, that of the metadata can be stale
+    /// during a reassignment (`MetadataResponse.hasReliableLeaderEpochs`).
+    pub(super) fn current_epoch(&self, listed: LeaderEpoch) -> i32 {
+        match self.connection.negotiate_version::<MetadataRequest>(METADATA_VERSION) {
+            Ok(RELIABLE_EPOCHS_FROM..) => listed.get(),
+            _ => LeaderEpoch::NONE.get(),
+        }
+    }
+
+    async fn request_metadata(
+        &mut self,
+        topics: Topics<'_>,
+        auto_create: AutoCreate,
+    ) -> Result<MetadataResponse, ClientError> {
         let named = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = match topics {
             Topics::All => None,
@@ -134,8 +170,7 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(topics)
             .with_allow_auto_topic_creation(auto_create == AutoCreate::Allowed);
-        let response = self.connection.call(&request, METADATA_VERSION).await?;
-        describe(response)
+        self.connection.call(&request, METADATA_VERSION).await
     }
 
     /// Creates a topic and waits, for a bounded time, until this broker knows a leader for each of

@@ -8,13 +8,17 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Client, ClientError};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const ALTER_CONFIGS_VERSION: i16 = 1;
+/// The most resources in one DescribeConfigs request.
+const RESOURCES_MAX: usize = 100;
 
 /// Something that has configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,41 +161,51 @@ impl Client {
         &mut self,
         resource: ConfigResource<'_>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let mut results = self.describe_resources(&[resource], true).await?;
+        let mut results = self.describe_resources(&[resource], true, |_, entries| entries).await?;
         results.pop().expect("there is a result for each resource")
     }
 
-    /// Returns a result for each resource, with its configs sorted by name.
-    pub async fn describe_resources(
+    /// Returns what `convert` makes of the configs of each resource, which are sorted by name.
+    /// Takes one round trip.
+    pub async fn describe_resources<T>(
         &mut self,
         resources: &[ConfigResource<'_>],
         include_synonyms: bool,
-    ) -> Result<Vec<Result<Vec<ConfigEntry>, ClientError>>, ClientError> {
-        let requested = resources.iter().map(|resource| {
-            let (kind, name) = resource.encode();
-            DescribeConfigsResource::default()
-                .with_resource_type(kind)
-                .with_resource_name(name)
-                .with_configuration_keys(None)
-        });
-        let request = DescribeConfigsRequest::default()
-            .with_resources(requested.collect())
-            .with_include_synonyms(include_synonyms);
-        let response = self.connection.call(&request, DESCRIBE_CONFIGS_VERSION).await?;
-        let outcome = |resource: &ConfigResource<'_>| {
-            let (kind, name) = resource.encode();
-            let mut results = response.results.iter();
-            let result =
-                results.find(|result| result.resource_type == kind && result.resource_name == name);
-            let result =
-                result.ok_or_else(|| self.connection.malformed("the response lacks a resource"))?;
-            let message = result.error_message.as_deref();
-            ClientError::check(result.error_code, message, || resource.to_string())?;
-            let mut entries: Vec<ConfigEntry> = result.configs.iter().map(entry).collect();
-            entries.sort_by(|a, b| a.name.cmp(&b.name));
-            Ok(entries)
-        };
-        Ok(resources.iter().map(outcome).collect())
+        convert: impl Fn(ConfigResource<'_>, Result<Vec<ConfigEntry>, ClientError>) -> T,
+    ) -> Result<Vec<T>, ClientError> {
+        let version = self
+            .connection
+            .negotiate_version::<DescribeConfigsRequest>(DESCRIBE_CONFIGS_VERSION)?;
+        let requests = resources
+            .chunks(RESOURCES_MAX)
+            .map(|resources| describe_request(resources).with_include_synonyms(include_synonyms));
+        self.connection.pipeline(requests, version).await?;
+        let mut converted = Vec::new();
+        for resources in resources.chunks(RESOURCES_MAX) {
+            let response = self.connection.receive::<DescribeConfigsRequest>(version).await?;
+            for resource in resources {
+                converted.push(convert(*resource, self.entries_of(*resource, &response)));
+            }
+        }
+        Ok(converted)
+    }
+
+    fn entries_of(
+        &self,
+        resource: ConfigResource<'_>,
+        response: &DescribeConfigsResponse,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
+        let (kind, name) = resource.encode();
+        let mut results = response.results.iter();
+        let result =
+            results.find(|result| result.resource_type == kind && result.resource_name == name);
+        let result =
+            result.ok_or_else(|| self.connection.malformed("the response lacks a resource"))?;
+        let message = result.error_message.as_deref();
+        ClientError::check(result.error_code, message, || resource.to_string())?;
+        let mut entries: Vec<ConfigEntry> = result.configs.iter().map(entry).collect();
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
     }
 
     pub(super) async fn alter_configs(
@@ -212,6 +226,17 @@ impl Client {
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || resource.to_string())
     }
+}
+
+fn describe_request(resources: &[ConfigResource<'_>]) -> DescribeConfigsRequest {
+    let requested = resources.iter().map(|resource| {
+        let (kind, name) = resource.encode();
+        DescribeConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name)
+            .with_configuration_keys(None)
+    });
+    DescribeConfigsRequest::default().with_resources(requested.collect())
 }
 
 fn entry(config: &DescribeConfigsResourceResult) -> ConfigEntry {

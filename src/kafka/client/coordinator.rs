@@ -10,6 +10,8 @@ use super::{Client, ClientError};
 const FIND_COORDINATOR_VERSION: i16 = 5;
 /// The first version that takes a list of keys.
 const BATCHED_FROM: i16 = 4;
+/// The most keys in one request.
+const KEYS_MAX: usize = 100;
 
 /// The key whose coordinator is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,26 +64,53 @@ impl Client {
         &mut self,
         of: Coordinated<'_>,
     ) -> Result<(i32, String), ClientError> {
+        self.coordinators(&[of]).await?.pop().expect("there is a result for each key")
+    }
+
+    /// Returns a result for each key, in one round trip. The keys must be of one type.
+    pub(super) async fn coordinators(
+        &mut self,
+        keys: &[Coordinated<'_>],
+    ) -> Result<Vec<Result<(i32, String), ClientError>>, ClientError> {
         let version = self
             .connection
             .negotiate_version::<FindCoordinatorRequest>(FIND_COORDINATOR_VERSION)?;
-        let mut request = FindCoordinatorRequest::default().with_key_type(of.key_type());
-        if version >= BATCHED_FROM {
-            request.coordinator_keys = vec![codec::text(of.key())];
-        } else {
-            request.key = codec::text(of.key());
+        let batches = keys.chunks(if version >= BATCHED_FROM { KEYS_MAX } else { 1 });
+        let requests = batches.clone().map(|keys| request(keys, version));
+        self.connection.pipeline(requests, version).await?;
+        let mut results = Vec::new();
+        for keys in batches {
+            let response = self.connection.receive::<FindCoordinatorRequest>(version).await?;
+            for of in keys {
+                let what = || format!("coordinator of {of}");
+                if version < BATCHED_FROM {
+                    let found = (response.node_id.0, address(&response.host, response.port));
+                    results
+                        .push(ClientError::check(response.error_code, None, what).map(|()| found));
+                    continue;
+                }
+                let mut all = response.coordinators.iter();
+                let Some(found) = all.find(|found| found.key.as_str() == of.key()) else {
+                    return Err(self.connection.malformed("the response lacks a coordinator"));
+                };
+                let checked =
+                    ClientError::check(found.error_code, found.error_message.as_deref(), what);
+                results.push(checked.map(|()| (found.node_id.0, address(&found.host, found.port))));
+            }
         }
-        let response = self.connection.call(&request, version).await?;
-        let what = || format!("coordinator of {of}");
-        let address = |host: &str, port: i32| format!("{host}:{port}");
-        if version < BATCHED_FROM {
-            ClientError::check(response.error_code, None, what)?;
-            return Ok((response.node_id.0, address(&response.host, response.port)));
-        }
-        let Some(found) = response.coordinators.first() else {
-            return Err(self.connection.malformed("the response contains no coordinator"));
-        };
-        ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
-        Ok((found.node_id.0, address(&found.host, found.port)))
+        Ok(results)
     }
+}
+
+fn request(keys: &[Coordinated<'_>], version: i16) -> FindCoordinatorRequest {
+    let request = FindCoordinatorRequest::default().with_key_type(keys[0].key_type());
+    if version >= BATCHED_FROM {
+        request.with_coordinator_keys(keys.iter().map(|of| codec::text(of.key())).collect())
+    } else {
+        request.with_key(codec::text(keys[0].key()))
+    }
+}
+
+fn address(host: &str, port: i32) -> String {
+    format!("{host}:{port}")
 }

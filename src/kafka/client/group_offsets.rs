@@ -50,81 +50,68 @@ pub struct PartitionOutcome {
     pub refused: Option<ErrorCode>,
 }
 
+/// The committed offsets of a group with their metadata, sorted by topic and partition.
+pub type CommittedOffsets = Vec<(CommittedOffset, String)>;
+
+/// Converts the topics of an OffsetFetch response, whose type depends on the version.
+macro_rules! committed_offsets {
+    ($topics:expr) => {
+        $topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(move |row| {
+                let offset = CommittedOffset {
+                    topic: topic.name.to_string(),
+                    partition: PartitionIndex::new(row.partition_index),
+                    offset: Offset::new(row.committed_offset),
+                    leader_epoch: LeaderEpoch::new(row.committed_leader_epoch),
+                };
+                let what = || format!("{}-{}", offset.topic, offset.partition);
+                ClientError::check(row.error_code, None, what)?;
+                Ok((offset, row.metadata.as_deref().unwrap_or_default().to_owned()))
+            })
+        })
+    };
+}
+
 impl Client {
     /// All committed offsets of a group, sorted by topic and partition.
     pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
-        let committed = self.committed_with_metadata(group).await?;
-        Ok(committed.into_iter().map(|(offset, _)| offset).collect())
+        let mut committed = Ok(Vec::new());
+        self.committed_of(&[group], 1, |_, result| committed = result).await?;
+        Ok(committed?.into_iter().map(|(offset, _)| offset).collect())
     }
 
-    /// Like [`Client::committed`], with the metadata of each offset.
-    pub async fn committed_with_metadata(
+    /// Passes the offsets of each group to `visit`, in one round trip.
+    pub(super) async fn committed_of<'a>(
         &mut self,
-        group: &str,
-    ) -> Result<Vec<(CommittedOffset, String)>, ClientError> {
+        groups: &[&'a str],
+        groups_per_request: usize,
+        mut visit: impl FnMut(&'a str, Result<CommittedOffsets, ClientError>),
+    ) -> Result<(), ClientError> {
         let version =
             self.connection.negotiate_version::<OffsetFetchRequest>(OFFSET_FETCH_VERSION)?;
         if version < OFFSET_FETCH_VERSION_MIN {
             return Err(ClientError::Unsupported { api: "OffsetFetch" });
         }
-        let request = OffsetFetchRequest::default();
-        let request = if version >= GROUP_LIST_FROM {
-            let requested = OffsetFetchRequestGroup::default()
-                .with_group_id(group_id(group))
-                .with_member_id(None)
-                .with_member_epoch(-1)
-                .with_topics(None);
-            request.with_groups(vec![requested])
-        } else {
-            request.with_group_id(group_id(group)).with_topics(None)
-        };
-        let response = self.connection.call(&request, version).await?;
-        if version >= GROUP_LIST_FROM && response.groups.is_empty() {
-            return Err(self.connection.malformed("the response contains no group"));
-        }
-        let error_code =
-            response.groups.first().map_or(response.error_code, |result| result.error_code);
-        ClientError::check(error_code, None, || group_label(group))?;
-        let mut committed = Vec::new();
-        let mut add =
-            |topic: &str, index: i32, error_code, offset, leader_epoch, metadata: Option<&str>| {
-                let offset = CommittedOffset {
-                    topic: topic.to_owned(),
-                    partition: PartitionIndex::new(index),
-                    offset: Offset::new(offset),
-                    leader_epoch: LeaderEpoch::new(leader_epoch),
+        let batch_size = if version >= GROUP_LIST_FROM { groups_per_request } else { 1 };
+        let requests = groups.chunks(batch_size).map(|groups| fetch_request(groups, version));
+        self.connection.pipeline(requests, version).await?;
+        for groups in groups.chunks(batch_size) {
+            let response = self.connection.receive::<OffsetFetchRequest>(version).await?;
+            for &group in groups {
+                if version < GROUP_LIST_FROM {
+                    let offsets = committed_offsets!(response.topics);
+                    visit(group, sorted_offsets(group, response.error_code, offsets));
+                    continue;
+                }
+                let mut all = response.groups.iter();
+                let Some(found) = all.find(|found| found.group_id.as_str() == group) else {
+                    return Err(self.connection.malformed("the response lacks a group"));
                 };
-                committed.push((offset, metadata.unwrap_or_default().to_owned()));
-                ClientError::check(error_code, None, || format!("{topic}-{index}"))
-            };
-        // Only one of the two lists exists in each version, and their types differ.
-        for topic in response.groups.iter().take(1).flat_map(|group| &group.topics) {
-            for row in &topic.partitions {
-                add(
-                    &topic.name,
-                    row.partition_index,
-                    row.error_code,
-                    row.committed_offset,
-                    row.committed_leader_epoch,
-                    row.metadata.as_deref(),
-                )?;
+                let offsets = committed_offsets!(found.topics);
+                visit(group, sorted_offsets(group, found.error_code, offsets));
             }
         }
-        for topic in &response.topics {
-            for row in &topic.partitions {
-                add(
-                    &topic.name,
-                    row.partition_index,
-                    row.error_code,
-                    row.committed_offset,
-                    row.committed_leader_epoch,
-                    row.metadata.as_deref(),
-                )?;
-            }
-        }
-        committed.retain(|(entry, _)| entry.offset > Offset::NONE);
-        committed.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(committed)
+        Ok(())
     }
 
     /// Commits offsets from outside the group. Every partition fails while the group has members.
@@ -202,6 +189,32 @@ impl Client {
         });
         Ok(outcomes(results))
     }
+}
+
+fn fetch_request(groups: &[&str], version: i16) -> OffsetFetchRequest {
+    if version < GROUP_LIST_FROM {
+        return OffsetFetchRequest::default().with_group_id(group_id(groups[0])).with_topics(None);
+    }
+    let requested = groups.iter().map(|group| {
+        OffsetFetchRequestGroup::default()
+            .with_group_id(group_id(group))
+            .with_member_id(None)
+            .with_member_epoch(-1)
+            .with_topics(None)
+    });
+    OffsetFetchRequest::default().with_groups(requested.collect())
+}
+
+fn sorted_offsets(
+    group: &str,
+    error_code: i16,
+    offsets: impl Iterator<Item = Result<(CommittedOffset, String), ClientError>>,
+) -> Result<CommittedOffsets, ClientError> {
+    ClientError::check(error_code, None, || group_label(group))?;
+    let mut committed = offsets.collect::<Result<Vec<_>, _>>()?;
+    committed.retain(|(entry, _)| entry.offset > Offset::NONE);
+    committed.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    Ok(committed)
 }
 
 /// Groups consecutive entries of the same topic.

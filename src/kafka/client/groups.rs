@@ -21,7 +21,7 @@ const LIST_GROUPS_VERSION: i16 = 5;
 /// The first ListGroups version with group types.
 const TYPES_FROM: i16 = 5;
 const DESCRIBE_GROUPS_VERSION: i16 = 6;
-const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 1;
+pub(super) const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 1;
 const DELETE_GROUPS_VERSION: i16 = 2;
 
 /// The state that Kafka reports for a group that does not exist.
@@ -183,10 +183,11 @@ impl Client {
 }
 
 /// Whether ConsumerGroupDescribe failed because the group, or the broker, uses only the classic
-/// protocol.
+/// protocol. Only a classic group can have an empty id.
 fn may_be_classic(error: &ClientError) -> bool {
+    use ErrorCode::{GroupIdNotFound, InvalidGroupId, UnsupportedVersion};
     matches!(error, ClientError::Unsupported { .. })
-        || matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))
+        || matches!(error.code(), Some(GroupIdNotFound | InvalidGroupId | UnsupportedVersion))
 }
 
 pub(super) fn group_id(group: &str) -> GroupId {

@@ -7,10 +7,12 @@ use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use kafka_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, ListConfigResourcesRequest,
+    ApiVersionsRequest, ConsumerGroupDescribeRequest, CreateTopicsRequest,
+    ListConfigResourcesRequest,
 };
 
 use super::admin::{CHANGE_TIMEOUT_MS, topic_name};
+use super::groups::CONSUMER_GROUP_DESCRIBE_VERSION;
 use super::{Client, ClientError};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
@@ -65,6 +67,17 @@ impl Client {
     /// The groups that have dynamic configs (KIP-1142); none if the broker cannot list them.
     pub async fn configured_groups(&mut self) -> Result<Vec<String>, ClientError> {
         self.config_resources(GROUP_RESOURCE).await
+    }
+
+    /// True for Kafka 4.0, whose groups have configs that it cannot list.
+    pub fn has_unlisted_group_configs(&self) -> bool {
+        let connection = &self.connection;
+        let describe = connection
+            .negotiate_version::<ConsumerGroupDescribeRequest>(CONSUMER_GROUP_DESCRIBE_VERSION);
+        let list = connection
+            .negotiate_version::<ListConfigResourcesRequest>(LIST_CONFIG_RESOURCES_VERSION);
+        matches!(describe, Ok(CONSUMER_GROUP_DESCRIBE_VERSION))
+            && !matches!(list, Ok(LIST_CONFIG_RESOURCES_VERSION))
     }
 
     /// The names of the client metrics subscriptions; none if the broker cannot list by type.

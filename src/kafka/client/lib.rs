@@ -1,6 +1,6 @@
 //! The Kafka client of the command line and of the mirror.
 //!
-//! A [`Client`] is a connection to one broker. It belongs to one task, has one request in flight at
+//! A [`Client`] is a connection to one broker. It belongs to one task, has one call in flight at
 //! a time, and does not follow partition leaders; `cluster` builds on it to do so, and
 //! `group_member` on that. Only the responses that a mirror gets pass the allocation guard
 //! that protects the broker, so make other calls only to trusted brokers.
@@ -42,14 +42,15 @@ use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
 pub use self::cluster::{
-    Cluster, ClusterOptions, Fetcher, PartitionKey, Producer, Route, Sequence, Transactions,
+    Cluster, ClusterOptions, Completeness, Fetcher, PartitionKey, Producer, Route, Sequence,
+    Transactions,
 };
 pub use self::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use self::connection::{Connect, REQUEST_TIMEOUT};
 use self::connection::{Connection, bootstrap_addresses};
 pub use self::data::FetchedPartition;
 pub use self::group_member::{Member, Subscription};
-pub use self::group_offsets::{CommittedOffset, PartitionOutcome};
+pub use self::group_offsets::{CommittedOffset, CommittedOffsets, PartitionOutcome};
 pub use self::quorum::{Quorum, QuorumReplica};
 pub use self::reassignments::{Reassignment, RegisteredBroker};
 use self::retry::RetryPolicy;

@@ -6,6 +6,7 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::share_group_describe_response::Member;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
@@ -81,34 +82,33 @@ impl Client {
         &mut self,
         group: &str,
     ) -> Result<Vec<ShareOffset>, ClientError> {
-        let requested = DescribeShareGroupOffsetsRequestGroup::default()
-            .with_group_id(group_id(group))
-            .with_topics(None);
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![requested]);
-        let response = self.connection.call(&request, DESCRIBE_OFFSETS_VERSION).await?;
-        let Some(result) = response.groups.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || group_label(group))?;
-        let mut offsets = Vec::new();
-        for topic in &result.topics {
-            for found in &topic.partitions {
-                let what = || format!("{}-{}", topic.topic_name.as_str(), found.partition_index);
-                ClientError::check(found.error_code, None, what)?;
-                offsets.push(ShareOffset {
-                    partition: (
-                        topic.topic_name.to_string(),
-                        PartitionIndex::new(found.partition_index),
-                    ),
-                    start_offset: (found.start_offset >= 0)
-                        .then(|| Offset::new(found.start_offset)),
-                    lag: (found.lag >= 0).then_some(found.lag),
-                });
+        let mut offsets = Ok(Vec::new());
+        self.share_offsets_of(&[group], 1, |_, result| offsets = result).await?;
+        offsets
+    }
+
+    /// Passes the offsets of each group to `visit`, in one round trip.
+    pub(super) async fn share_offsets_of<'a>(
+        &mut self,
+        groups: &[&'a str],
+        groups_per_request: usize,
+        mut visit: impl FnMut(&'a str, Result<Vec<ShareOffset>, ClientError>),
+    ) -> Result<(), ClientError> {
+        type Request = DescribeShareGroupOffsetsRequest;
+        let version = self.connection.negotiate_version::<Request>(DESCRIBE_OFFSETS_VERSION)?;
+        let requests = groups.chunks(groups_per_request).map(describe_offsets_request);
+        self.connection.pipeline(requests, version).await?;
+        for groups in groups.chunks(groups_per_request) {
+            let response = self.connection.receive::<Request>(version).await?;
+            for &group in groups {
+                let mut all = response.groups.iter();
+                let Some(found) = all.find(|found| found.group_id.as_str() == group) else {
+                    return Err(self.connection.malformed("the response lacks a group"));
+                };
+                visit(group, offsets_of(found));
             }
         }
-        offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
-        Ok(offsets)
+        Ok(())
     }
 
     /// Sets start offsets, which must be sorted by topic. Returns the first partition's error, even
@@ -164,6 +164,39 @@ impl Client {
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("topic {topic}"))
     }
+}
+
+fn describe_offsets_request(groups: &[&str]) -> DescribeShareGroupOffsetsRequest {
+    let requested = groups.iter().map(|group| {
+        DescribeShareGroupOffsetsRequestGroup::default()
+            .with_group_id(group_id(group))
+            .with_topics(None)
+    });
+    DescribeShareGroupOffsetsRequest::default().with_groups(requested.collect())
+}
+
+fn offsets_of(
+    result: &DescribeShareGroupOffsetsResponseGroup,
+) -> Result<Vec<ShareOffset>, ClientError> {
+    let message = result.error_message.as_deref();
+    ClientError::check(result.error_code, message, || group_label(&result.group_id))?;
+    let mut offsets = Vec::new();
+    for topic in &result.topics {
+        for found in &topic.partitions {
+            let what = || format!("{}-{}", topic.topic_name.as_str(), found.partition_index);
+            ClientError::check(found.error_code, None, what)?;
+            offsets.push(ShareOffset {
+                partition: (
+                    topic.topic_name.to_string(),
+                    PartitionIndex::new(found.partition_index),
+                ),
+                start_offset: (found.start_offset >= 0).then(|| Offset::new(found.start_offset)),
+                lag: (found.lag >= 0).then_some(found.lag),
+            });
+        }
+    }
+    offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
+    Ok(offsets)
 }
 
 fn from_member(member: &Member) -> ShareGroupMember {

@@ -13,12 +13,13 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, Timestamp, TopicName};
 
 use super::promote::promote;
-use super::{Refusal, describe};
+use super::{Refusal, describe, omissions};
 use crate::config::MirrorConfig;
 use crate::context::{Context, Shared, mirrored_topics};
 use crate::fetcher;
+use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::refresh::{ConfigScope, Refresher};
+use crate::refresh::{ConfigScope, GroupRefresher, Refresher};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The copy fails after this long without progress.
@@ -77,12 +78,15 @@ async fn run(
     refresher.refresh_topics(ConfigScope::All).await?;
     check(context, |_| true)?;
     let topics: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
-    if topics.is_empty() {
+    omissions::find(&mut refresher.source, &Patterns::default()).await?.into_result()?;
+    let selection = &context.config().expect("there is a source").topics;
+    if !topics.iter().any(|name| selection.contains(name.as_str())) {
         let reason = "the file selects no topic that the source has and lets it describe";
         return Err(refusal_with_notes(context, reason));
     }
     // Before the high watermarks, so that no offset is ahead of the records.
-    let offsets = refresher.read_offsets().await?;
+    let mut groups = GroupRefresher::new(context);
+    let offsets = groups.read_all_offsets().await?;
     set_bounds(refresher, &topics, from).await?;
     refresher.follow();
     let mut last = (CopyProgress::default(), context.monotonic());
@@ -95,7 +99,7 @@ async fn run(
         if measured != last.0 {
             last = (measured, context.monotonic());
         }
-        let is_stalled = context.monotonic() > last.1 + STALL_MAX;
+        let is_stalled = has_passed(context, last.1 + STALL_MAX);
         check(context, |cause| {
             is_stalled || matches!(cause, Cause::Authentication | Cause::Authorization)
         })?;
@@ -108,7 +112,7 @@ async fn run(
             context.timers().sleep(POLL_INTERVAL).await;
         }
     }
-    refresher.apply_offsets(&offsets, &topics).await?;
+    groups.apply_offsets(&offsets, &topics).await?;
     context.set_stopped(true)?;
     let aborted = promote(context, &topics).await?.len();
     let mut notes = describe::notes(context);
@@ -118,6 +122,12 @@ async fn run(
         }),
     );
     Ok(notes)
+}
+
+/// A fetch that began before the deadline may finish, since it fails once the source is silent.
+fn has_passed(context: &Context, deadline: Duration) -> bool {
+    let status = context.status.borrow();
+    context.monotonic() > deadline && status.fetching_since.values().all(|since| *since > deadline)
 }
 
 /// The notes may name the cause, such as a quota or a misspelled pattern.
@@ -132,11 +142,21 @@ async fn set_bounds(
 ) -> Result<(), Problem> {
     let context = refresher.context;
     let by_time = match from {
-        CopyFrom::Time(time) => Some(refresher.list_offsets(topics, OffsetAt::Time(time)).await?),
+        CopyFrom::Time(time) => {
+            Some(refresher.source.list_offsets(topics, OffsetAt::Time(time)).await?)
+        }
         CopyFrom::Offset(_) | CopyFrom::Last(_) => None,
     };
-    let starts = refresher.list_offsets(topics, OffsetAt::Earliest).await?;
-    let ends = refresher.list_offsets(topics, OffsetAt::Latest).await?;
+    let starts = refresher.source.list_offsets(topics, OffsetAt::Earliest).await?;
+    let ends = refresher.source.list_offsets(topics, OffsetAt::Latest).await?;
+    if let CopyFrom::Offset(offset) = from
+        && ends.values().all(|end| end.as_ref().is_ok_and(|end| *end < offset))
+    {
+        return Err(Problem::other(format!(
+            "--from {offset} is an offset beyond the end of every partition; write a time as \
+             2026-05-01T08:00:00Z or @MILLISECONDS"
+        )));
+    }
     let defaults = context.destination.configs();
     for (name, end) in ends {
         let in_partition = |problem: Problem| problem.during(&name);

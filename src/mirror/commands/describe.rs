@@ -9,9 +9,10 @@ use highwater_metadata::Image;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
+use super::omissions::shadowed_topics;
 use crate::context::Context;
-use crate::refresh::is_copy_of;
-use crate::status::{Part, SourceTopic, indexes};
+use crate::problem::some_of;
+use crate::status::{Part, indexes};
 
 /// A source that has not responded for this long after a refresh was due counts as unreachable,
 /// although no request has timed out yet.
@@ -64,34 +65,13 @@ pub(super) fn notes(context: &Context) -> Vec<String> {
     let throttled = status.throttled_until.is_some_and(is_recent);
     let throttled =
         throttled.then(|| "a quota at the source limits the rate of copying".to_owned());
-    let hidden = hidden_topics(context, &context.destination.image());
-    status.notes.values().cloned().chain(hidden).chain(throttled).collect()
-}
-
-/// Names the local topics that keep those of the source from being mirrored.
-fn hidden_topics(context: &Context, image: &Image) -> Option<String> {
-    const NAMED_MAX: usize = 50;
-    let status = context.status.borrow();
-    let hides = |name: &TopicName, source: &SourceTopic| {
-        image.topic(name.as_str()).is_some_and(|local| match image.mirror_state(name) {
-            Some(stored) if stored.state == MirrorState::Stopped => {
-                !is_copy_of(local, source.id, usize::MAX)
-            }
-            stored => stored.is_none(),
-        })
-    };
-    let hidden = status.topics.iter().filter(|(name, source)| hides(name, source));
-    let hidden: Vec<_> = hidden.map(|(name, _)| name.as_str()).collect();
-    let (named, others) = hidden.split_at(hidden.len().min(NAMED_MAX));
-    let others =
-        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    (!named.is_empty()).then(|| {
+    let shadowed = some_of(shadowed_topics(context).iter(), ", ").map(|names| {
         format!(
             "these topics of the source are not mirrored, because this broker has its own of the \
-             same name: {}{others}; see `highwater mirror start`",
-            named.join(", ")
+             same name: {names}; see `highwater mirror start`"
         )
-    })
+    });
+    status.notes.values().cloned().chain(shadowed).chain(throttled).collect()
 }
 
 fn partitions_of(context: &Context, image: &Image, name: &TopicName) -> Vec<MirroredPartition> {

@@ -3,6 +3,7 @@
 
 pub(crate) mod copy;
 mod describe;
+mod omissions;
 mod promote;
 mod start;
 mod stop;
@@ -17,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::context::Context;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::refresh::Refresher;
+use crate::refresh::{GroupRefresher, Refresher};
 
 /// The most reasons that a refusal lists.
 const REASONS_MAX: usize = 100;
@@ -74,17 +75,18 @@ pub(crate) async fn serve(context: &Context, mut calls: mpsc::Receiver<MirrorCal
     };
     let control = async {
         let mut refresher = Refresher::new(context);
+        let mut groups = GroupRefresher::new(context);
         loop {
             let refresh = async {
                 promote::resume(context).await;
-                refresher.step().await;
+                refresher.step(&mut groups).await;
             };
             let call = tokio::select! {
                 biased;
                 Some(call) = queued.recv() => call,
                 () = refresh => continue,
             };
-            run(&mut refresher, call).await;
+            run(&mut refresher, &mut groups, call).await;
             is_busy.set(false);
         }
     };
@@ -94,7 +96,11 @@ pub(crate) async fn serve(context: &Context, mut calls: mpsc::Receiver<MirrorCal
     }
 }
 
-async fn run(refresher: &mut Refresher<'_>, (request, mut response): MirrorCall) {
+async fn run(
+    refresher: &mut Refresher<'_>,
+    groups: &mut GroupRefresher<'_>,
+    (request, mut response): MirrorCall,
+) {
     let outcome = async {
         let patterns =
             Patterns::parse(request.topics.iter().map(String::as_str)).map_err(Problem::other)?;
@@ -103,7 +109,7 @@ async fn run(refresher: &mut Refresher<'_>, (request, mut response): MirrorCall)
             MirrorRequest::STOP if request.force => stop::force(refresher, &patterns).await,
             MirrorRequest::STOP => {
                 let wait = Duration::from_millis(request.wait_ms.max(0).unsigned_abs().into());
-                stop::planned(refresher, &patterns, wait, cancelled).await
+                stop::planned(refresher, groups, &patterns, wait, cancelled).await
             }
             MirrorRequest::START => {
                 start::run(refresher, &patterns, request.force, cancelled).await
@@ -114,6 +120,8 @@ async fn run(refresher: &mut Refresher<'_>, (request, mut response): MirrorCall)
     let outcome = outcome.await;
     if outcome.is_ok() {
         refresher.restart();
+        groups.forget_offsets();
+        groups.source.disconnect();
     }
     let _ = response
         .send(outcome.unwrap_or_else(|refusal| MirrorResponse::refusal(refusal.into_reasons())));

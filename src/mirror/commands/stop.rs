@@ -1,5 +1,6 @@
 //! `mirror stop`: the planned cutover, which refuses unless nothing is missing, and the failover.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
 use super::promote::{logs_of, promote, skip_schema_ids};
-use super::{Refusal, abridged, covers, describe, unless_cancelled};
+use super::{Refusal, abridged, covers, describe, omissions, unless_cancelled};
 use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::refresh::{ConfigScope, Refresher};
+use crate::refresh::{ConfigScope, GroupRefresher, Refresher};
 use crate::status::Part;
 
 /// The source's high watermarks must stay the same for this long.
@@ -22,6 +23,8 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After `--wait`, an attempt that has found nothing missing so far still gets this long.
 const GRACE: Duration = Duration::from_secs(10);
+const READING_TOPICS: &str = "reading the topics, their configs and the ACLs";
+const READING_WATERMARKS: &str = "reading the high watermarks";
 const TRANSACTIONS_NAMED_MAX: usize = 1_000;
 const LOST_SCHEMAS: &str = "schemas that were registered during the lag are missing, and their ids \
                             are skipped; import them to read their records";
@@ -88,13 +91,15 @@ fn damage(context: &Context, topics: &[TopicName]) -> Refusal {
 
 pub(super) async fn planned(
     refresher: &mut Refresher<'_>,
+    groups: &mut GroupRefresher<'_>,
     patterns: &Patterns,
     wait: Duration,
     cancelled: impl Future<Output = ()>,
 ) -> Result<MirrorResponse, Refusal> {
     let context = refresher.context;
     let deadline = context.monotonic() + wait;
-    let mut last = Refusal::from(Problem::other("the source is unreachable: it does not respond"));
+    let mut last = Refusal::default();
+    let step = Cell::new(READING_TOPICS);
     let attempts = async {
         loop {
             let listed: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
@@ -105,7 +110,14 @@ pub(super) async fn planned(
             if !context.is_discovering() {
                 return Ok(topics);
             }
-            match attempt(refresher, patterns, deadline).await {
+            let outcome = match prepare(refresher, patterns, &step).await {
+                Ok((topics, omissions)) => {
+                    omissions.into_result()?;
+                    attempt(refresher, groups, patterns, topics, deadline, &step).await
+                }
+                Err(refusal) => Err(refusal),
+            };
+            match outcome {
                 Ok(topics) => return Ok(topics),
                 Err(refusal) if context.monotonic() >= deadline => return Err(refusal),
                 Err(refusal) => last = refusal,
@@ -115,8 +127,12 @@ pub(super) async fn planned(
     };
     let attempts =
         context.timers().timeout(wait + GRACE, unless_cancelled(cancelled, attempts)).await;
-    let topics = attempts.unwrap_or(Err(last))?;
-    finish(context, patterns, &topics).await
+    let Ok(topics) = attempts else {
+        let reason = "the source is slow or unreachable; if it is slow, raise --wait";
+        last.add(format_args!("timed out while {}", step.get()), reason);
+        return Err(last);
+    };
+    finish(context, patterns, &topics?).await
 }
 
 /// A pattern may name a topic that the first refresh has not listed yet.
@@ -125,23 +141,42 @@ fn unless_discovering(context: &Context, refusal: Refusal) -> Result<Vec<TopicNa
     if is_unlisted { Ok(Vec::new()) } else { Err(refusal) }
 }
 
-/// Returns the topics once they have everything that the source has.
-async fn attempt(
+/// Returns the topics to stop, and the omissions, which waiting does not resolve.
+async fn prepare(
     refresher: &mut Refresher<'_>,
     patterns: &Patterns,
+    step: &Cell<&str>,
+) -> Result<(Vec<TopicName>, Refusal), Refusal> {
+    step.set(READING_TOPICS);
+    let topics = refresh(refresher, patterns, ConfigScope::InTurn).await?;
+    step.set("looking for hidden topics");
+    Ok((topics, omissions::find(&mut refresher.source, patterns).await?))
+}
+
+/// Returns the topics once they have everything that the source has. `step` is what it is doing.
+async fn attempt(
+    refresher: &mut Refresher<'_>,
+    groups: &mut GroupRefresher<'_>,
+    patterns: &Patterns,
+    topics: Vec<TopicName>,
     deadline: Duration,
+    step: &Cell<&str>,
 ) -> Result<Vec<TopicName>, Refusal> {
     let context = refresher.context;
-    let topics = refresh(refresher, patterns, ConfigScope::InTurn).await?;
+    step.set(READING_WATERMARKS);
     let watermarks = caught_up(refresher, &topics, deadline).await?;
     context.timers().sleep(QUIET_TIME).await;
     let mut refusal = Refusal::default();
+    step.set(READING_TOPICS);
     if refresh(refresher, patterns, ConfigScope::All).await? != topics {
         refusal.add("the source", "its topics are still changing");
     }
     refresher.restart();
-    let offsets = refresher.read_offsets().await?;
-    refresher.note_missing_users().await;
+    step.set("reading the committed offsets");
+    let offsets = groups.read_all_offsets().await?;
+    step.set("reading the users and quotas");
+    refresher.source.note_missing_users_and_quotas().await;
+    step.set(READING_WATERMARKS);
     let later = read_watermarks(refresher, &topics).await?;
     for (name, offset) in
         later.iter().filter(|(name, offset)| watermarks.get(*name) != Some(offset))
@@ -155,7 +190,8 @@ async fn attempt(
     check_states(context, &topics)?;
     check_logs(context, &later)?;
     damage(context, &topics).into_result()?;
-    refresher.apply_offsets(&offsets, &topics).await?;
+    step.set("storing the committed offsets");
+    groups.apply_offsets(&offsets, &topics).await?;
     Ok(topics)
 }
 
@@ -174,7 +210,7 @@ async fn refresh(
     let mut refusal = Refusal::default();
     for (part, problem) in &context.status.borrow().problems {
         match part {
-            Part::Topic(name) | Part::Configs(name) if topics.contains(name) => {
+            Part::Topic(name) | Part::Configs(name) if topics.binary_search(name).is_ok() => {
                 refusal.add(name, problem)
             }
             Part::Acls => refusal.0.push(problem.to_string()),
@@ -216,7 +252,7 @@ async fn read_watermarks(
 ) -> Result<Watermarks, Refusal> {
     let mut refusal = Refusal::default();
     let mut watermarks = Watermarks::new();
-    for (name, listed) in refresher.read_watermarks(topics).await? {
+    for (name, listed) in refresher.source.read_watermarks(topics).await? {
         match listed {
             Ok(offset) => drop(watermarks.insert(name, offset)),
             Err(problem) => refusal.add(name, problem),

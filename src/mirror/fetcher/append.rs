@@ -46,6 +46,9 @@ impl Fetcher<'_> {
             position.offset = last.last_offset().plus(1);
             position.last_epoch = last.leader_epoch().max(LeaderEpoch::NONE);
         }
+        if self.cursor(name).omits_last_epoch {
+            position.last_epoch = LeaderEpoch::NONE;
+        }
         self.session.set(name, position);
         if beyond.first().is_some() {
             self.session.remove(name);
@@ -66,8 +69,8 @@ impl Fetcher<'_> {
     }
 
     /// `source` are the offsets that the source has.
-    fn append(
-        &self,
+    pub(super) fn append(
+        &mut self,
         name: &TopicPartition,
         batches: VerifiedBatches<'_>,
         source: Range<Offset>,
@@ -91,7 +94,10 @@ impl Fetcher<'_> {
                     format!("the source has a batch from offset {first} to beyond {}", local.end);
                 return Err(diverged(name, how));
             }
-            Some(_) => self.check_tombstones(name, batches, &local, source.start)?,
+            Some(_) => self.check_tombstones(name, &local, source.start, || {
+                // A compressed message of an old format hides its first offset, and so any gap.
+                batches.end_of_gaps(local.end).is_some()
+            })?,
             None if source.start <= local.start => return Ok(()),
             // The response was full, and a batch may contain the log start offset.
             None if source.start > local.end && !source.is_empty() => return Ok(()),
@@ -112,6 +118,9 @@ impl Fetcher<'_> {
         // A log that is copied anew has reached further before.
         let reached = if local.end == Offset::ZERO { log.known_end() } else { local.end };
         let skipped = destination.append((topic_id, name.partition), batches, source.start)?;
+        if source.start > local.start {
+            self.trimmed.insert(topic_id);
+        }
         let missed = reached..skipped.end;
         if !missed.is_empty() && is_new == Some(false) {
             warn!(partition = %name, from = %missed.start, to = %missed.end, "the source has deleted records before they were copied; restarting the log after them");
@@ -123,12 +132,12 @@ impl Fetcher<'_> {
 
     /// Fails if the source's compaction may have removed a tombstone or a marker for a local
     /// record.
-    fn check_tombstones(
+    pub(super) fn check_tombstones(
         &self,
         name: &TopicPartition,
-        batches: VerifiedBatches<'_>,
         local: &Range<Offset>,
         source_start: Offset,
+        has_gap: impl FnOnce() -> bool,
     ) -> Result<(), Setback> {
         let Some(tombstone_ms) = self.cursors[name].following.tombstone_ms else { return Ok(()) };
         let now = self.context.wall();
@@ -138,8 +147,7 @@ impl Fetcher<'_> {
             }
             partition.catch_up.is_too_far_behind(now, tombstone_ms)
         });
-        // A compressed message of an old format hides its first offset, and so any gap before it.
-        if is_too_far_behind != Some(true) || batches.end_of_gaps(local.end).is_none() {
+        if is_too_far_behind != Some(true) || !has_gap() {
             return Ok(());
         }
         let remedy = match self.with_status(name, |partition| partition.bounds.is_some()) {
@@ -158,7 +166,7 @@ impl Fetcher<'_> {
         Err(Setback::Fail(Failure { reason, needs_new_copy: true }))
     }
 
-    fn cursor(&mut self, name: &TopicPartition) -> &mut Cursor {
+    pub(super) fn cursor(&mut self, name: &TopicPartition) -> &mut Cursor {
         self.cursors.get_mut(name).expect("the session has only assigned partitions")
     }
 }

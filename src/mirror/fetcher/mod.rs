@@ -4,6 +4,7 @@
 //! (`append`). Any error makes it wait again, so every reconnect and every new leader is checked.
 
 mod append;
+mod gaps;
 mod oversized;
 mod schedules;
 mod verify;
@@ -19,6 +20,7 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::watch;
 
+use self::gaps::Stalls;
 use self::schedules::AbsentTargets;
 use crate::context::{Context, Failure};
 use crate::identity::BatchIdentity;
@@ -33,7 +35,6 @@ const EMPTY_ROUND_MIN: Duration = Duration::from_millis(2);
 /// After this long without waiting, the commands and the other fetchers get their turn.
 const TURN: Duration = Duration::from_millis(10);
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-const PARTITION_BYTES_MAX: i32 = 4 << 20;
 
 struct Fetcher<'a> {
     context: &'a Context,
@@ -47,6 +48,9 @@ struct Fetcher<'a> {
     suspects: BTreeSet<TopicPartition>,
     includes_delayed: bool,
     absent_targets: AbsentTargets,
+    stalls: Stalls,
+    /// The topics in which a log start offset has been raised, and is not durable yet.
+    trimmed: BTreeSet<TopicId>,
     turn_began_at: Duration,
 }
 
@@ -60,6 +64,8 @@ struct Cursor {
     expected: Option<BatchIdentity>,
     /// The source has called this fetch offset out of range.
     out_of_range: Option<Offset>,
+    /// The source has done so for an offset within its log, as for an epoch that it does not know.
+    omits_last_epoch: bool,
 }
 
 /// Why a partition leaves the session.
@@ -111,6 +117,8 @@ impl<'a> Fetcher<'a> {
             suspects: BTreeSet::new(),
             includes_delayed: false,
             absent_targets: AbsentTargets::default(),
+            stalls: Stalls::default(),
+            trimmed: BTreeSet::new(),
             turn_began_at: Duration::ZERO,
         }
     }
@@ -167,13 +175,21 @@ impl<'a> Fetcher<'a> {
     async fn fetch(&mut self, client: &mut Client, wait: Duration) -> Result<usize, Problem> {
         let brokers = self.context.status.borrow().brokers.len().max(2);
         let share = self.context.destination.memory().limit_bytes() / (2 * brokers);
+        let bytes_max = share.min(RESPONSE_BYTES_MAX);
         let limits = FetchLimits {
             wait,
-            bytes_max: share.min(RESPONSE_BYTES_MAX) as i32,
-            partition_bytes_max: PARTITION_BYTES_MAX,
+            bytes_max: bytes_max as i32,
+            // The link is idle for a round trip after each response, also with one partition.
+            partition_bytes_max: bytes_max as i32,
             includes_delayed: self.includes_delayed,
         };
+        self.context
+            .status
+            .borrow_mut()
+            .fetching_since
+            .insert(self.broker, self.context.monotonic());
         let fetched = self.session.fetch(client, limits).await;
+        self.context.status.borrow_mut().fetching_since.remove(&self.broker);
         if fetched.as_ref().is_err_and(ClientError::is_oversized) {
             self.suspects = self.cursors.keys().cloned().collect();
         }
@@ -194,7 +210,27 @@ impl<'a> Fetcher<'a> {
             }
         }
         self.context.shared.metrics.copied_bytes.add(bytes as u64);
+        self.store_log_starts().await;
+        if bytes <= bytes_max / 2 && self.session.throttle_time.is_zero() {
+            self.skip_gaps(client).await?;
+        }
         Ok(bytes)
+    }
+
+    /// Keeps a crash from bringing back deleted records. The logs are synced first, because one
+    /// that recovery restarts in the middle of a batch could never take that batch.
+    async fn store_log_starts(&mut self) {
+        if self.trimmed.is_empty() {
+            return;
+        }
+        let destination = &self.context.destination;
+        let image = destination.image();
+        let trimmed = std::mem::take(&mut self.trimmed).into_iter();
+        let topics: Vec<_> = trimmed.filter_map(|id| image.topic_by_id(id).cloned()).collect();
+        if destination.sync(&topics).await.is_ok() {
+            // The periodic checkpoint tries again, and reports the failure.
+            let _ = destination.persist_log_start_offsets();
+        }
     }
 
     /// Lets the other futures run if this one has had its turn, and applies what they have changed.
@@ -282,6 +318,7 @@ impl Cursor {
             backoff: RETRY_BACKOFF,
             expected: None,
             out_of_range: None,
+            omits_last_epoch: false,
         }
     }
 }

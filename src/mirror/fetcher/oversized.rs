@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use highwater_kafka_client::mirroring::{FetchLimits, FetchSession, Position};
+use highwater_kafka_client::mirroring::{FetchLimits, Position};
 
 use super::Fetcher;
 use crate::problem::Problem;
@@ -20,14 +20,15 @@ impl Fetcher<'_> {
         for name in self.suspects.clone() {
             let Some(position) = self.session.position(&name) else { continue };
             let next = self.cursors[&name].expected.map(|last| last.origin.last_offset.plus(1));
-            let mut probe = FetchSession::without_session();
-            probe.set(&name, Position { offset: next.unwrap_or(position.offset), ..position });
+            let position = Position { offset: next.unwrap_or(position.offset), ..position };
+            let probe = [(name.clone(), position)];
+            let limits = FetchLimits::one_batch(self.includes_delayed);
             let mut client = match connection.take() {
                 Some(client) => client,
                 None => self.connect().await?,
             };
-            match probe.fetch(&mut client, FetchLimits::one_batch(self.includes_delayed)).await {
-                Ok(_) => {
+            match client.fetch_each(probe.chunks(1), limits, |_, _| ()).await {
+                Ok(()) => {
                     self.suspects.remove(&name);
                     connection = Some(client);
                 }

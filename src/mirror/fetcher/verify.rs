@@ -1,5 +1,6 @@
 //! Finds where a waiting partition goes on, and checks that the source still has its records.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use highwater_kafka_client::mirroring::{Led, Position};
@@ -12,7 +13,7 @@ use crate::identity::BatchIdentity;
 use crate::problem::Problem;
 
 /// The most partitions that are checked between two fetches.
-const PARTITIONS_MAX: usize = 1_000;
+const PARTITIONS_MAX: usize = 10_000;
 
 /// The end of a local log.
 struct LocalEnd {
@@ -38,10 +39,14 @@ impl Fetcher<'_> {
         let log_starts = client.offsets_of(&led, OffsetAt::Earliest).await?;
         let with_epoch = ends.iter().filter(|end| end.last_epoch() > LeaderEpoch::NONE);
         let epochs: Vec<_> = with_epoch.map(|end| (end.led.clone(), end.last_epoch())).collect();
-        let mut epoch_ends = match epochs.is_empty() {
-            true => Vec::new().into_iter(),
-            false => client.epoch_ends(&epochs).await?.into_iter(),
-        };
+        let mut epoch_ends = client.epoch_ends(&epochs).await?.into_iter();
+        let mut doubted = led;
+        doubted.retain(|led| {
+            self.cursors.get(&led.partition).is_some_and(|cursor| cursor.out_of_range.is_some())
+        });
+        let source_ends = client.offsets_of(&doubted, OffsetAt::Latest).await?;
+        let mut source_ends: HashMap<_, _> =
+            doubted.into_iter().map(|led| led.partition).zip(source_ends).collect();
         self.reassign();
         for (end, log_start) in ends.into_iter().zip(log_starts) {
             let has_epoch = end.last_epoch() > LeaderEpoch::NONE;
@@ -51,9 +56,11 @@ impl Fetcher<'_> {
             if !self.cursors.contains_key(&name) || self.waiting.contains_key(&name) {
                 continue;
             }
-            let resumed = match (log_start, epoch_end) {
-                (Ok(log_start), Ok(epoch_end)) => self.resume(&end, log_start, epoch_end),
-                (Err(error), _) | (_, Err(error)) => Err(error.into()),
+            let resumed = match (log_start, epoch_end, source_ends.remove(&name).transpose()) {
+                (Ok(log_start), Ok(epoch_end), Ok(source_end)) => {
+                    self.resume(&end, log_start, epoch_end, source_end)
+                }
+                (Err(error), _, _) | (_, Err(error), _) | (_, _, Err(error)) => Err(error.into()),
             };
             resumed.unwrap_or_else(|setback| self.set_back(&name, setback));
         }
@@ -87,11 +94,13 @@ impl Fetcher<'_> {
     }
 
     /// `epoch_end` is the source's response for the epoch of the last local batch.
+    /// `source_end` is its high watermark, if it has called the fetch offset out of range.
     fn resume(
         &mut self,
         end: &LocalEnd,
         log_start: Offset,
         epoch_end: Option<(LeaderEpoch, Offset)>,
+        source_end: Option<Offset>,
     ) -> Result<(), Setback> {
         let name = &end.led.partition;
         if !(Offset::ZERO..=FOLLOWED_OFFSET_MAX).contains(&log_start) {
@@ -104,8 +113,13 @@ impl Fetcher<'_> {
             partition.bounds.as_ref().map(|bounds| bounds.start)
         });
         let cursor = self.cursors.get_mut(name).expect("the caller has looked it up");
-        if let Some(offset) = cursor.out_of_range.take().filter(|offset| *offset >= log_start) {
-            return Err(diverged(name, format!("the source's log does not reach offset {offset}")));
+        if let Some((offset, source_end)) = cursor.out_of_range.take().zip(source_end) {
+            if (log_start..offset).contains(&source_end) && source_end < end.offsets.end {
+                let how = format!("the source's log does not reach offset {offset}");
+                return Err(diverged(name, how));
+            }
+            // Kafka has the same error for an unknown epoch, and for a missing tiered segment.
+            cursor.omits_last_epoch |= offset >= log_start;
         }
         let log_start = log_start.max(floor.flatten().unwrap_or(Offset::ZERO));
         cursor.expected = end.last.filter(|last| last.origin.last_offset >= log_start);

@@ -9,6 +9,12 @@ use crate::patterns::Patterns;
 /// Without these, records would be deleted that the source keeps.
 const ESSENTIAL: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
+/// Before Kafka 3.6 it is the only limit for timestamps, and until 3.9 the default of these two
+/// (`LogConfig.getMessageTimestampAfterMaxMs`).
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] =
+    ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+
 #[derive(Debug, Default)]
 pub(super) struct CopiedConfigs {
     pub(super) overrides: Overrides,
@@ -23,12 +29,13 @@ pub(super) fn is_copied(name: &str, excluded: &Patterns) -> bool {
 /// Takes the source's overrides, and each other effective value that is not the local default: a
 /// default of the source's brokers can keep records for ever, too.
 pub(super) fn of_topic(
-    entries: &[ConfigEntry],
+    mut entries: Vec<ConfigEntry>,
     layers: Layers<'_>,
     excluded: &Patterns,
 ) -> Result<CopiedConfigs, String> {
+    translate_timestamp_difference(&mut entries, excluded);
     let mut copied = CopiedConfigs::default();
-    for ConfigEntry { name, value, source, .. } in entries {
+    for ConfigEntry { name, value, source, .. } in &entries {
         let Some(value) = value.as_ref().filter(|_| is_copied(name, excluded)) else { continue };
         let Some(setting) = table::topic(name) else {
             if *source != ConfigSource::Default {
@@ -50,6 +57,23 @@ pub(super) fn of_topic(
     Ok(copied)
 }
 
+fn translate_timestamp_difference(entries: &mut Vec<ConfigEntry>, excluded: &Patterns) {
+    let Some(index) = entries.iter().position(|entry| entry.name == TIMESTAMP_DIFFERENCE) else {
+        return;
+    };
+    let difference = entries.remove(index);
+    if excluded.matches(TIMESTAMP_DIFFERENCE) {
+        return;
+    }
+    let unlimited = Some(i64::MAX.to_string());
+    for limit in TIMESTAMP_LIMITS {
+        if !entries.iter().any(|entry| entry.name == limit && entry.value != unlimited) {
+            entries.retain(|entry| entry.name != limit);
+            entries.push(ConfigEntry { name: limit.to_owned(), ..difference.clone() });
+        }
+    }
+}
+
 /// Takes the dynamic configs of a group that are valid here.
 pub(super) fn of_group(entries: &[ConfigEntry], layers: Layers<'_>) -> CopiedConfigs {
     let dynamic = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicGroup);
@@ -67,4 +91,34 @@ pub(super) fn of_group(entries: &[ConfigEntry], layers: Layers<'_>) -> CopiedCon
         }
     }
     copied
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNLIMITED: &str = "9223372036854775807";
+
+    fn entry((name, value): (&str, &str)) -> ConfigEntry {
+        ConfigEntry {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            source: ConfigSource::Default,
+            read_only: false,
+            sensitive: false,
+            synonyms: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_timestamp_difference_applies_to_each_limit_that_is_not_set() {
+        let [after, before] = TIMESTAMP_LIMITS;
+        let of_kafka_3_5 = vec![(TIMESTAMP_DIFFERENCE, UNLIMITED)];
+        let of_kafka_3_9 = vec![(after, "1"), (before, UNLIMITED), (TIMESTAMP_DIFFERENCE, "2")];
+        for (configs, expected) in [(of_kafka_3_5, [UNLIMITED; 2]), (of_kafka_3_9, ["1", "2"])] {
+            let mut entries: Vec<_> = configs.into_iter().map(entry).collect();
+            translate_timestamp_difference(&mut entries, &Patterns::parse([""]).unwrap());
+            assert_eq!(entries, [(after, expected[0]), (before, expected[1])].map(entry));
+        }
+    }
 }

@@ -3,69 +3,145 @@
 //! A commit can depend on output in another topic. So the offsets of one refresh are applied only
 //! when the logs have reached the high watermarks of the next. Otherwise a failover could skip
 //! input whose output it has lost.
+//! Only one set of offsets is held at a time.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{self, StreamExt};
 use highwater_broker::mirror::DestinationError;
 use highwater_coordinator::group_shard::CopiedOffset;
-use highwater_env::BytePermit;
-use highwater_kafka_client::{Client, Coordinated, Route};
+use highwater_kafka_client::Topics;
 use highwater_metadata::{Image, Topic};
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
 
-use super::Refresher;
-use crate::problem::Problem;
+use super::group_offsets::GroupOffsets;
+use super::{Source, broker_time_ms};
+use crate::context::Context;
+use crate::problem::{Problem, some_of};
+use crate::status::Part;
 
-/// The memory of one offset or group, besides its text.
-const ENTRY_BYTES: usize = 96;
+/// How often committed offsets that wait for records are looked at.
+const GATE_INTERVAL: Duration = Duration::from_millis(100);
+/// The groups that are written at once, and so share a sync.
+const CONCURRENT_GROUPS: usize = 256;
+/// The subject of a note.
+const WAITING: &str = "waiting offsets";
 
-/// The offsets of the selected groups in the selected topics.
-pub(crate) struct GroupOffsets {
-    consumers: Vec<(String, Vec<CopiedOffset>)>,
-    shares: Vec<(String, Vec<(TopicPartition, Offset)>)>,
-    /// The topics that the source listed before the offsets were read.
-    topics: HashSet<TopicName>,
-    /// A monotonic time.
-    read_at: Duration,
-    /// Why a group is missing.
-    problem: Option<Problem>,
-    memory: BytePermit,
-    bytes_max: usize,
+/// Has its own connections, so that a slow coordinator holds up nothing else.
+pub(crate) struct GroupRefresher<'a> {
+    pub(super) context: &'a Context,
+    pub(crate) source: Source<'a>,
+    /// The cluster that the offsets are from.
+    source_id: Option<String>,
+    /// The groups that had configs at the source in the previous refresh.
+    pub(super) configured_groups: Vec<String>,
+    /// The committed offsets of the previous refresh.
+    last_offsets: Option<GroupOffsets>,
+    gated: Option<GatedOffsets>,
 }
 
-pub(super) struct GatedOffsets {
+struct GatedOffsets {
     offsets: GroupOffsets,
     /// The high watermarks that the logs have not been seen to reach.
     unreached: BTreeMap<TopicPartition, Offset>,
 }
 
-impl Refresher<'_> {
-    pub(super) async fn refresh_groups(&mut self) -> Result<(), Problem> {
+impl<'a> GroupRefresher<'a> {
+    pub(crate) fn new(context: &'a Context) -> Self {
+        Self {
+            context,
+            source: Source::new(context),
+            source_id: None,
+            configured_groups: Vec::new(),
+            last_offsets: None,
+            gated: None,
+        }
+    }
+
+    /// Drops the offsets that have not been applied yet.
+    pub(crate) fn forget_offsets(&mut self) {
+        self.last_offsets = None;
+        self.gated = None;
+        self.context.status.borrow_mut().set_note(WAITING, None);
+    }
+
+    /// Must follow a refresh of the topics that began after the last call.
+    pub(super) async fn refresh(&mut self) {
+        let refreshed = self.refresh_groups().await;
+        let mut status = self.context.status.borrow_mut();
+        if status.settle(Part::Groups, refreshed) && status.problems.is_empty() {
+            self.context.shared.metrics.refreshed_at_ms.set(broker_time_ms(self.context));
+        }
+    }
+
+    async fn refresh_groups(&mut self) -> Result<(), Problem> {
+        self.check_source().await?;
         let topics = self.readable_topics();
-        let watermarks = self.read_watermarks(&topics).await?;
+        let watermarks = self.source.read_watermarks(&topics).await?;
         let unreached = watermarks.into_iter().map(|(name, result)| match result {
             Ok(offset) => Ok((name, offset)),
             Err(problem) => Err(problem.during(format!("committed offsets wait for {name}"))),
         });
-        let unreached = unreached.collect::<Result<_, _>>();
-        // The oldest set stays, or none would be applied while the mirror is behind.
-        if let (Some(offsets), Ok(unreached), None) =
-            (self.last_offsets.take(), &unreached, &self.gated)
-        {
-            self.gated = Some(GatedOffsets { offsets, unreached: BTreeMap::clone(unreached) });
+        let unreached = unreached.collect::<Result<BTreeMap<_, _>, _>>();
+        let is_overdue = self.gated.is_some();
+        if let (Some(offsets), Ok(unreached)) = (self.last_offsets.take(), &unreached) {
+            self.gated = Some(GatedOffsets { offsets, unreached: unreached.clone() });
         }
-        let applied = self.apply_gated_offsets().await;
-        let mut offsets = self.read_offsets().await?;
-        let problem = offsets.problem.take();
-        self.last_offsets = Some(offsets);
-        self.note_missing_users().await;
-        self.store_catch_up().await?;
+        let applied = self.await_gate().await;
+        self.note_waiting(is_overdue);
+        // The oldest set stays, or none would be applied while the mirror is behind.
+        let read = if self.gated.is_some() {
+            self.copy_group_configs(&[]).await
+        } else {
+            let offsets = self.read_offsets().await?;
+            self.last_offsets.insert(offsets).problem.clone().map_or(Ok(()), Err)
+        };
+        self.source.note_missing_users_and_quotas().await;
+        self.source.store_catch_up().await?;
         applied?;
-        unreached.and(problem.map_or(Ok(()), Err))
+        unreached.and(read)
+    }
+
+    /// Learns the brokers, and makes sure that they are of the cluster whose topics are known.
+    pub(super) async fn check_source(&mut self) -> Result<(), Problem> {
+        let source_id = self.source.describe(Topics::None).await?.cluster_id;
+        if source_id != self.context.status.borrow().source_cluster_id {
+            return Err(Problem::other(
+                "cannot list the groups: the source is another cluster now",
+            ));
+        }
+        if source_id != self.source_id {
+            self.source_id = source_id;
+            self.forget_offsets();
+        }
+        Ok(())
+    }
+
+    /// Applies the gated offsets if the logs catch up within half of a refresh interval.
+    async fn await_gate(&mut self) -> Result<(), Problem> {
+        let context = self.context;
+        let interval = context.destination.settings().mirror_refresh_interval();
+        let deadline = context.monotonic() + interval / 2;
+        loop {
+            self.apply_gated_offsets().await?;
+            if self.gated.is_none() || context.monotonic() >= deadline {
+                return Ok(());
+            }
+            context.timers().sleep_until(deadline.min(context.monotonic() + GATE_INTERVAL)).await;
+        }
+    }
+
+    fn note_waiting(&self, is_overdue: bool) {
+        let note = match &self.gated {
+            Some(gated) if is_overdue => some_of(gated.unreached.keys(), ", ")
+                .map(|names| format!("committed offsets wait for the records of {names}")),
+            _ => None,
+        };
+        self.context.status.borrow_mut().set_note(WAITING, note);
     }
 
     /// The followed topics, except those that a missing right keeps from being copied. They would
@@ -84,7 +160,7 @@ impl Refresher<'_> {
         followed.map(|(name, _)| name.clone()).collect()
     }
 
-    pub(super) async fn apply_gated_offsets(&mut self) -> Result<(), Problem> {
+    async fn apply_gated_offsets(&mut self) -> Result<(), Problem> {
         let destination = &self.context.destination;
         let topics = self.readable_topics();
         let Some(gated) = &mut self.gated else { return Ok(()) };
@@ -103,102 +179,10 @@ impl Refresher<'_> {
         }
     }
 
-    /// Reads the offsets of all selected groups, and copies the configs of groups.
-    pub(crate) async fn read_offsets(&mut self) -> Result<GroupOffsets, Problem> {
-        let context = self.context;
-        let selection = &context.config().expect("there is a source").groups;
-        let mut offsets = GroupOffsets {
-            consumers: Vec::new(),
-            shares: Vec::new(),
-            topics: context.status.borrow().topics.keys().cloned().collect(),
-            read_at: context.monotonic(),
-            problem: None,
-            memory: context.destination.memory().empty_permit(),
-            bytes_max: self.free_state_bytes(),
-        };
-        let listed = self.cluster().await?.list_groups(&[], &[]).await;
-        let listed =
-            listed.map_err(|error| Problem::from(error).during("cannot list the groups"))?;
-        let ids: Vec<_> = listed.iter().map(|listed| listed.group.clone()).collect();
-        let unmatched = selection.note_unmatched("group", ids.iter().map(String::as_str));
-        context.status.borrow_mut().set_note("group patterns", unmatched);
-        for listed in listed.iter().filter(|listed| selection.contains(&listed.group)) {
-            let read = match listed.group_type.eq_ignore_ascii_case("share") {
-                true => self.read_share_group(&listed.group, &mut offsets).await,
-                false => self.read_consumer_group(&listed.group, &mut offsets).await,
-            };
-            match read.map_err(|problem| {
-                problem.during(format!("cannot read the offsets of group {}", listed.group))
-            }) {
-                Err(problem) if problem.cause == Cause::Unreachable => return Err(problem),
-                Err(problem) => offsets.problem = Some(problem),
-                Ok(()) => {}
-            }
-        }
-        // Asking for a coordinator would make a source without groups create their topic.
-        if self.has_group_topic || !ids.is_empty() {
-            let mut unlisted = context.destination.groups().await?;
-            unlisted.retain(|group| selection.contains(group) && ids.binary_search(group).is_err());
-            for group in unlisted {
-                // Only a response without its offsets shows that the source has deleted them.
-                let _ = self.read_consumer_group(&group, &mut offsets).await;
-            }
-        }
-        offsets.problem = offsets.problem.or(self.copy_group_configs(&ids).await.err());
-        Ok(offsets)
-    }
-
-    /// Half of the pool stays free for responses, without which no waiting offset is ever applied.
-    fn free_state_bytes(&self) -> usize {
-        let sets = self.gated.iter().map(|gated| &gated.offsets).chain(&self.last_offsets);
-        let held = self.memory.bytes() + sets.map(|set| set.memory.bytes()).sum::<usize>();
-        (self.context.destination.memory().limit_bytes() / 2).saturating_sub(held)
-    }
-
-    async fn read_consumer_group(
-        &mut self,
-        group: &str,
-        all: &mut GroupOffsets,
-    ) -> Result<(), Problem> {
-        let read = async |client: &mut Client| client.committed_with_metadata(group).await;
-        let committed =
-            self.cluster().await?.on(Route::Coordinator(Coordinated::Group(group)), read).await?;
-        let offsets = committed.into_iter().filter_map(|(committed, metadata)| {
-            Some(CopiedOffset {
-                topic: all.topics.get(committed.topic.as_str())?.clone(),
-                partition: committed.partition,
-                offset: Some(committed.offset).filter(|offset| *offset >= Offset::ZERO)?,
-                leader_epoch: committed.leader_epoch,
-                metadata,
-            })
-        });
-        let offsets: Vec<_> = offsets.collect();
-        all.charge(group, offsets.iter().map(|offset| ENTRY_BYTES + offset.metadata.len()).sum())?;
-        all.consumers.push((group.to_owned(), offsets));
-        Ok(())
-    }
-
-    async fn read_share_group(
-        &mut self,
-        group: &str,
-        all: &mut GroupOffsets,
-    ) -> Result<(), Problem> {
-        let described = self.cluster().await?.share_offsets(group).await?;
-        let offsets = described.into_iter().filter_map(|described| {
-            let (topic, partition) = described.partition;
-            let topic = all.topics.get(topic.as_str())?.clone();
-            Some((TopicPartition { topic, partition }, described.start_offset?))
-        });
-        let offsets: Vec<_> = offsets.collect();
-        all.charge(group, offsets.len() * 2 * ENTRY_BYTES)?;
-        all.shares.push((group.to_owned(), offsets));
-        Ok(())
-    }
-
     /// Applies the offsets in `topics`, once their logs are durable. A group that fails does not
     /// hold up the others.
     pub(crate) async fn apply_offsets(
-        &mut self,
+        &self,
         all: &GroupOffsets,
         topics: &[TopicName],
     ) -> Result<(), Problem> {
@@ -211,10 +195,16 @@ impl Refresher<'_> {
         let topics = Arc::new(topics.collect::<HashSet<_>>());
         let mut problem = all.problem.clone();
         let mut in_use = Vec::new();
-        for (group, offsets) in all.consumers.iter().filter(|_| !topics.is_empty()) {
+        let consumers = all.consumers.iter().filter(|_| !topics.is_empty());
+        let copies = consumers.map(|(group, offsets)| {
             let offsets = offsets.iter().filter(|offset| topics.contains(&offset.topic));
             let offsets = offsets.filter_map(|offset| self.clamp(&image, offset)).collect();
-            match destination.copy_offsets(group, Arc::clone(&topics), offsets).await {
+            let copied = destination.copy_offsets(group, Arc::clone(&topics), offsets);
+            async move { (group, copied.await) }
+        });
+        let mut copies = stream::iter(copies).buffered(CONCURRENT_GROUPS);
+        while let Some((group, copied)) = copies.next().await {
+            match copied {
                 Ok(()) => {}
                 Err(DestinationError::Offsets(ErrorCode::NonEmptyGroup)) => {
                     in_use.push(group.as_str())
@@ -286,14 +276,5 @@ impl Refresher<'_> {
             }
         }
         Ok(destination.set_share_offsets(group, &changes).await? && !is_ahead)
-    }
-}
-
-impl GroupOffsets {
-    fn charge(&mut self, group: &str, bytes: usize) -> Result<(), Problem> {
-        let total = self.memory.bytes() + ENTRY_BYTES + group.len() + bytes;
-        let too_many =
-            || Problem::other("there are too many committed offsets; raise highwater.memory.bytes");
-        (total <= self.bytes_max && self.memory.try_grow(total)).then_some(()).ok_or_else(too_many)
     }
 }

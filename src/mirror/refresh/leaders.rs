@@ -1,6 +1,7 @@
 //! Reads the source's topics and leaders, and decides which topics are followed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::mirror::Destination;
@@ -8,7 +9,7 @@ use highwater_config::mirror::{MirrorState, MirroredTopic, epoch_min};
 use highwater_config::{Delivery, TopicSettings};
 use highwater_kafka_client::{Client, ClientError, ClusterDescription, TopicDescription, Topics};
 use highwater_log::FOLLOWED_EPOCH_MAX;
-use highwater_metadata::{ConfigResource, Topic};
+use highwater_metadata::{ConfigResource, Image, Topic};
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
@@ -25,15 +26,16 @@ const PARTITION_BYTES: usize = 640;
 /// After this long without any topic, the source is taken to have deleted them all.
 const STARTUP_MAX: Duration = Duration::from_secs(60);
 
+/// What one broker has responded for each topic, in order.
+type Found = std::vec::IntoIter<Result<TopicDescription, ClientError>>;
 type RaisedEpoch = (TopicId, PartitionIndex, LeaderEpoch);
 
 impl Refresher<'_> {
     pub(crate) async fn refresh_leaders(&mut self) -> Result<(), Problem> {
-        let described = self.cluster().await?.describe(Topics::All).await;
-        // The addresses that it has learned may now be those of another cluster, or of none.
-        let described = described.inspect_err(|_| self.cluster = None)?;
-        let brokers = self.cluster().await?.broker_addresses().clone();
+        let described = self.source.describe(Topics::All).await?;
+        let brokers = self.source.cluster().await?.broker_addresses().clone();
         self.learn(described, brokers)?;
+        self.store_source_ids()?;
         self.follow();
         self.fail_replaced_topics().await
     }
@@ -46,14 +48,11 @@ impl Refresher<'_> {
         let context = self.context;
         let cluster_id = check_cluster(&described, &context.destination.image().cluster_id)?;
         self.check_started(&described)?;
-        self.has_group_topic =
-            described.topics.iter().any(|topic| topic.name == "__consumer_offsets");
         let selected = described
             .topics
             .iter()
             .filter(|topic| !topic.internal && context.selects_topic(&topic.name));
-        let bytes =
-            selected.clone().map(|topic| (1 + topic.partitions.len()) * PARTITION_BYTES).sum();
+        let bytes = selected.clone().map(|topic| topic_bytes(topic.partitions.len())).sum();
         if bytes > context.destination.memory().limit_bytes() / 2 {
             return Err(Problem::other(
                 "the selected topics have too many partitions; raise highwater.memory.bytes",
@@ -83,9 +82,40 @@ impl Refresher<'_> {
         );
         status.source_cluster_id = Some(cluster_id.to_owned());
         status.brokers = brokers;
+        status.has_group_topic =
+            described.topics.iter().any(|topic| topic.name == "__consumer_offsets");
         status.contacted_at = Some(context.monotonic());
         status.listings += 1;
         Ok(())
+    }
+
+    /// Records that a topic has no id at the source, and then the first one that it gets there in
+    /// an upgrade. Its records are compared before it is followed with that id.
+    pub(super) fn store_source_ids(&self) -> Result<(), Problem> {
+        let context = self.context;
+        let image = context.destination.image();
+        let mut ids = BTreeMap::new();
+        {
+            let status = context.status.borrow();
+            for (name, source) in &status.topics {
+                let Some(stored) = image.mirror_state(name) else { continue };
+                let is_news = match stored.source_topic_id {
+                    Some(id) => id.is_zero() && !source.id.is_zero(),
+                    None => source.id.is_zero(),
+                };
+                let is_mirrored = stored.state == MirrorState::Mirroring
+                    && Some(&stored.source_cluster_id) == status.source_cluster_id.as_ref();
+                if is_news && is_mirrored {
+                    ids.insert(name.clone(), source.id);
+                }
+            }
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+        Ok(context.change_states(ids.keys().cloned(), |name, state| {
+            Some(MirroredTopic { source_topic_id: Some(ids[name]), ..state? })
+        })?)
     }
 
     /// A broker with ZooKeeper lists no topic until its controller has started.
@@ -128,7 +158,7 @@ impl Refresher<'_> {
             let is_bounded = source.partitions.iter().all(|partition| partition.bounds.is_some());
             let local = image
                 .topic(name.as_str())
-                .filter(|local| is_copy_of(local, source.id, source.partitions.len()));
+                .filter(|local| is_copy_of(&image, local, source.id, source.partitions.len()));
             let previous = source.following.take();
             let Some((local, state)) = local.zip(state) else { continue };
             if let Err(error) = context.destination.add_partitions(local, source.partitions.len()) {
@@ -176,57 +206,96 @@ impl Refresher<'_> {
     async fn fail_replaced_topics(&mut self) -> Result<(), Problem> {
         let context = self.context;
         let source_id = context.status.borrow().source_cluster_id.clone().unwrap_or_default();
-        for (local, state) in mirrored_topics(&context.destination.image()) {
+        let image = context.destination.image();
+        let mut unlisted = Vec::new();
+        for (local, state) in mirrored_topics(&image) {
             let name = &local.name;
             if state.state != MirrorState::Mirroring || !context.selects_topic(name.as_str()) {
                 continue;
             }
-            let is_listed = context
-                .status
-                .borrow()
-                .topics
-                .get(name)
-                .is_some_and(|source| is_copy_of(&local, source.id, source.partitions.len()));
-            let reason = if state.source_cluster_id != source_id {
+            let is_listed = context.status.borrow().topics.get(name).is_some_and(|source| {
+                is_copy_of(&image, &local, source.id, source.partitions.len())
+            });
+            if state.source_cluster_id != source_id {
                 let expected = state.source_cluster_id;
-                Ok(format!(
+                let reason = format!(
                     "the source is now cluster {source_id}, and the topic is of cluster {expected}"
-                ))
-            } else if is_listed {
-                continue;
-            } else {
-                self.confirm_replacement(&local).await
+                );
+                self.fail_if_confirmed(name, Ok(reason));
+            } else if !is_listed {
+                unlisted.push(local);
+            }
+        }
+        if unlisted.is_empty() {
+            return Ok(());
+        }
+        let mut found = self.describe_everywhere(&unlisted).await;
+        for local in &unlisted {
+            let reason = match &mut found {
+                Ok(brokers) => confirm_replacement(&image, local, brokers),
+                Err(problem) => Err(problem.clone()),
             };
-            let failed = reason.and_then(|reason| context.fail_topic(name, &Failure::new(reason)));
-            context.status.borrow_mut().settle(Part::Topic(name.clone()), failed);
+            self.fail_if_confirmed(&local.name, reason);
         }
         Ok(())
     }
 
+    fn fail_if_confirmed(&self, name: &TopicName, reason: Result<String, Problem>) {
+        let failed = reason.and_then(|reason| self.context.fail_topic(name, &Failure::new(reason)));
+        self.context.status.borrow_mut().settle(Part::Topic(name.clone()), failed);
+    }
+
     /// Asks every broker, because one that lags or a revoked right look like a deletion.
-    async fn confirm_replacement(&mut self, local: &Topic) -> Result<String, Problem> {
-        let describe = async |client: &mut Client| -> Result<_, ClientError> {
-            match client.describe(Topics::Named(&[local.name.as_str()])).await {
-                Ok(described) => Ok(described.topics.into_iter().next()),
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
-                Err(error) => Err(error),
-            }
-        };
-        let found = self.cluster().await?.on_every_broker(describe).await?;
-        let has_responses = !found.is_empty();
-        let mut found = found.iter().filter_map(|(_, topic)| topic.as_ref()).peekable();
-        let what = if found.peek().is_some() { "deleted and created again" } else { "deleted" };
-        if !has_responses || found.any(|topic| is_copy_of(local, topic.id, topic.partitions.len()))
-        {
-            return Err(Problem::other("the source's brokers disagree about the topic"));
-        }
-        Ok(format!("the topic was {what} at the source"))
+    async fn describe_everywhere(&mut self, topics: &[Arc<Topic>]) -> Result<Vec<Found>, Problem> {
+        let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let describe = async |client: &mut Client| client.describe_each(&names).await;
+        let found = self.source.cluster().await?.on_every_broker(describe).await?;
+        Ok(found.into_iter().map(|(_, results)| results.into_iter()).collect())
     }
 }
 
-/// A source without topic ids is only checked by its records.
-pub(crate) fn is_copy_of(local: &Topic, source_id: TopicId, source_partitions: usize) -> bool {
-    (source_id.is_zero() || source_id == local.id) && local.partitions.len() <= source_partitions
+/// Takes the next result of each broker, and returns what has become of the topic.
+fn confirm_replacement(
+    image: &Image,
+    local: &Topic,
+    brokers: &mut [Found],
+) -> Result<String, Problem> {
+    let results: Vec<_> = brokers.iter_mut().filter_map(Iterator::next).collect();
+    let mut is_confirmed = !results.is_empty();
+    let mut what = "deleted";
+    for result in results {
+        match result {
+            Ok(topic) => {
+                is_confirmed &= !is_copy_of(image, local, topic.id, topic.partitions.len());
+                what = "deleted and created again";
+            }
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if !is_confirmed {
+        return Err(Problem::other("the source's brokers disagree about the topic"));
+    }
+    Ok(format!("the topic was {what} at the source"))
+}
+
+/// Until the id of the source's topic is known, it is only checked by its records.
+pub(crate) fn is_copy_of(
+    image: &Image,
+    local: &Topic,
+    source_id: TopicId,
+    source_partitions: usize,
+) -> bool {
+    let stored_id = image.mirror_state(&local.name).and_then(|stored| stored.source_topic_id);
+    let has_id = source_id.is_zero()
+        || source_id == local.id
+        || stored_id.is_some_and(|id| id.is_zero() || id == source_id);
+    has_id && local.partitions.len() <= source_partitions
+}
+
+/// The memory for a topic with this many partitions.
+pub(super) fn topic_bytes(partitions: usize) -> usize {
+    (1 + partitions) * PARTITION_BYTES
 }
 
 fn check_cluster<'a>(described: &'a ClusterDescription, own_id: &str) -> Result<&'a str, Problem> {

@@ -1,18 +1,24 @@
 //! Copies what fetches do not bring. It runs at intervals, between the commands.
 //!
+//! - `source`: the connections.
 //! - `leaders`: the source's topics and leaders, and which of them are followed.
-//! - `security`: whether this source may be mirrored at all; ACLs and users.
-//! - `topics`, `configs`: new topics, and the configs of topics and groups.
+//! - `security`: whether this source may be mirrored at all; ACLs, users and quotas.
+//! - `topics`, `configs`: new topics, and the configs of topics.
 //! - `tombstones`: changes of configs that would hide a missed tombstone.
 //! - `watermarks`, `groups`: high watermarks, and the committed offsets that wait for them.
+//! - `group_offsets`, `group_configs`: what is read about each group.
 //!
 //! Every step is cancel safe: what it changes locally, it changes between two awaits or in one
-//! command to a coordinator.
+//! command to a coordinator. The round trips of a step do not depend on the number of topics,
+//! partitions or groups.
 
 mod configs;
+mod group_configs;
+mod group_offsets;
 mod groups;
 mod leaders;
 mod security;
+mod source;
 mod tombstones;
 mod topics;
 mod watermarks;
@@ -20,12 +26,12 @@ mod watermarks;
 use std::time::Duration;
 
 use highwater_env::BytePermit;
-use highwater_kafka_client::Cluster;
 use highwater_types::{LeaderEpoch, TopicName};
 
-use self::groups::{GatedOffsets, GroupOffsets};
+pub(crate) use self::groups::GroupRefresher;
 pub(crate) use self::leaders::is_copy_of;
 pub(crate) use self::security::AclChanges;
+pub(crate) use self::source::Source;
 pub(crate) use self::topics::ConfigScope;
 pub(crate) use self::watermarks::Listed;
 use crate::context::Context;
@@ -35,28 +41,21 @@ use crate::status::Part;
 /// The least time between two listings that fetchers ask for.
 const LEADER_REFRESH_MIN: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// How often committed offsets that wait for records are looked at.
-const GATE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Copies everything except what concerns groups.
 pub(crate) struct Refresher<'a> {
     pub(crate) context: &'a Context,
-    cluster: Option<Cluster>,
+    pub(crate) source: Source<'a>,
     /// The checks of `security` have passed.
     is_admitted: bool,
     /// `mirror copy`: only partitions with bounds are followed.
     pub(crate) is_copy: bool,
     next_refresh_at: Duration,
     generations: u64,
-    has_group_topic: bool,
     /// The monotonic time since which the source has listed no topic.
     lists_nothing_since: Option<Duration>,
     /// The last topic whose configs were copied in turn.
     configured_to: Option<TopicName>,
-    /// The groups that had configs at the source in the previous refresh.
-    configured_groups: Vec<String>,
-    /// The committed offsets of the previous refresh.
-    last_offsets: Option<GroupOffsets>,
-    gated: Option<GatedOffsets>,
     /// For the state of the partitions, here and in the fetchers.
     memory: BytePermit,
 }
@@ -72,85 +71,81 @@ impl<'a> Refresher<'a> {
     pub(crate) fn new(context: &'a Context) -> Self {
         Self {
             context,
-            cluster: None,
+            source: Source::new(context),
             is_admitted: false,
             is_copy: false,
             next_refresh_at: Duration::ZERO,
             generations: 0,
-            has_group_topic: false,
             lists_nothing_since: None,
             configured_to: None,
-            configured_groups: Vec::new(),
-            last_offsets: None,
-            gated: None,
             memory: context.destination.memory().empty_permit(),
         }
     }
 
-    /// Waits for the next work and does it.
-    pub(crate) async fn step(&mut self) {
+    /// Waits for the next work and does it. A refresh of the topics is followed by one of the
+    /// groups, for which topics and leaders do not wait.
+    pub(crate) async fn step(&mut self, groups: &mut GroupRefresher<'_>) {
+        if !self.step_topics().await {
+            return;
+        }
+        let topics = async {
+            loop {
+                self.step_topics().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = groups.refresh() => {}
+            () = topics => {}
+        }
+    }
+
+    /// Returns true if it has refreshed all topics.
+    async fn step_topics(&mut self) -> bool {
         let context = self.context;
         let timers = context.timers();
         tokio::select! {
             biased;
-            () = timers.sleep_until(self.next_refresh_at) => {
-                let interval = context.destination.settings().mirror_refresh_interval();
-                let has_reached_source = self.refresh().await;
-                let delay = if has_reached_source { interval } else { interval.min(RETRY_INTERVAL_MAX) };
-                self.next_refresh_at = context.monotonic() + delay;
-            }
+            () = timers.sleep_until(self.next_refresh_at) => self.refresh().await,
             () = context.leaders_stale.notified(), if self.is_admitted => {
+                // The notification must not be lost if this is cancelled.
+                let next_refresh_at = std::mem::take(&mut self.next_refresh_at);
                 let refreshed = self.refresh_leaders().await;
+                if self.is_admitted {
+                    self.next_refresh_at = next_refresh_at;
+                }
                 context.status.borrow_mut().settle(Part::Source, refreshed);
                 timers.sleep(LEADER_REFRESH_MIN).await;
-            }
-            () = timers.sleep(GATE_INTERVAL), if self.gated.is_some() => {
-                if let Err(problem) = self.apply_gated_offsets().await {
-                    context.status.borrow_mut().settle(Part::Groups, Err(problem));
-                }
+                false
             }
         }
     }
 
-    /// Forgets the offsets that were read before a command, and makes a refresh due.
+    /// Makes a refresh due.
     pub(crate) fn restart(&mut self) {
-        self.last_offsets = None;
-        self.gated = None;
         self.next_refresh_at = Duration::ZERO;
     }
 
-    /// Returns false if it should be tried again soon.
+    /// Returns true if it has refreshed all topics.
     async fn refresh(&mut self) -> bool {
         let context = self.context;
+        let interval = context.destination.settings().mirror_refresh_interval();
+        let refreshed_at_ms = &context.shared.metrics.refreshed_at_ms;
         if !context.is_discovering() {
-            self.cluster = None;
+            self.source.disconnect();
             context.status.borrow_mut().problems.retain(|part, _| *part == Part::Promotion);
-            context.shared.metrics.refreshed_at_ms.set(-1);
-            return true;
-        }
-        self.start_refresh_age();
-        let refreshed = self.refresh_topics(ConfigScope::InTurn).await;
-        if !context.status.borrow_mut().settle(Part::Source, refreshed) {
+            refreshed_at_ms.set(-1);
+            self.next_refresh_at = context.monotonic() + interval;
             return false;
         }
-        let refreshed = self.refresh_groups().await;
-        let mut status = context.status.borrow_mut();
-        if status.settle(Part::Groups, refreshed) && status.problems.is_empty() {
-            context.shared.metrics.refreshed_at_ms.set(self.broker_time_ms());
-        }
-        true
-    }
-
-    fn start_refresh_age(&self) {
-        let refreshed_at_ms = &self.context.shared.metrics.refreshed_at_ms;
         if refreshed_at_ms.get() <= 0 {
-            refreshed_at_ms.set(self.broker_time_ms());
+            refreshed_at_ms.set(broker_time_ms(context));
         }
-    }
-
-    fn broker_time_ms(&self) -> i64 {
-        let now = self.context.destination.env().clock.monotonic();
-        i64::try_from(now.as_millis()).unwrap_or(i64::MAX).max(1)
+        let refreshed = self.refresh_topics(ConfigScope::InTurn).await;
+        let has_succeeded = context.status.borrow_mut().settle(Part::Source, refreshed);
+        let delay = if has_succeeded { interval } else { interval.min(RETRY_INTERVAL_MAX) };
+        self.next_refresh_at = context.monotonic() + delay;
+        has_succeeded
     }
 
     /// Copies everything except the offsets of groups. An error holds up the whole mirror.
@@ -162,12 +157,9 @@ impl<'a> Refresher<'a> {
         self.follow();
         Ok(())
     }
+}
 
-    /// The client for everything but fetches.
-    pub(crate) async fn cluster(&mut self) -> Result<&mut Cluster, Problem> {
-        Ok(match self.cluster.take() {
-            Some(cluster) => self.cluster.insert(cluster),
-            None => self.cluster.insert(Cluster::connect(self.context.source()?.clone()).await?),
-        })
-    }
+fn broker_time_ms(context: &Context) -> i64 {
+    let now = context.destination.env().clock.monotonic();
+    i64::try_from(now.as_millis()).unwrap_or(i64::MAX).max(1)
 }

@@ -1,18 +1,18 @@
 //! Decides whether the source may be mirrored at all, copies its ACLs, and names its SCRAM users
-//! that this broker lacks.
+//! and quotas that this broker lacks.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use highwater_config::mirror::MirrorState;
-use highwater_kafka_client::Route;
+use highwater_kafka_client::{Client, ClientError, Route};
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_security::acl::{ANY, Acl, AclFields, PatternType, ResourceType};
 use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
 
-use super::Refresher;
+use super::{Refresher, Source};
 use crate::context::{PRODUCER_ID_STEP_MIN, mirrored_topics, step_producer_ids};
-use crate::problem::Problem;
+use crate::problem::{Problem, some_of};
 use crate::status::Part;
 
 const ALL_ACLS: AclFields<Option<&str>> = AclFields {
@@ -24,7 +24,6 @@ const ALL_ACLS: AclFields<Option<&str>> = AclFields {
     operation: ANY,
     permission: ANY,
 };
-const USERS_NAMED_MAX: usize = 50;
 
 /// What the source's ACLs would change of those that this broker has had as a primary.
 #[derive(Default)]
@@ -158,9 +157,12 @@ impl Refresher<'_> {
 
     /// `None` if the source has no authorizer.
     async fn read_acls(&mut self) -> Result<Option<Vec<Acl>>, Problem> {
-        let cluster = self.cluster().await?;
+        let cluster = self.source.cluster().await?;
         match cluster.on(Route::Any, async |client| client.describe_acls(ALL_ACLS).await).await {
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+            Err(error @ ClientError::Unsupported { .. }) => {
+                Err(Problem::from(error).during("to mirror without ACLs, leave acls.include empty"))
+            }
             acls => Ok(Some(acls?)),
         }
     }
@@ -201,24 +203,59 @@ impl Refresher<'_> {
              could be dropped as duplicates; mirror into an empty data directory",
         ))
     }
+}
 
-    /// SCRAM credentials cannot be read, so the operator has to create these users.
-    pub(crate) async fn note_missing_users(&mut self) {
+impl Source<'_> {
+    /// The operator has to create these: SCRAM credentials cannot be read, and a quota applies to
+    /// each broker, so its value may not suit a single node.
+    pub(crate) async fn note_missing_users_and_quotas(&mut self) {
+        self.note_missing_users().await;
+        self.note_missing_quotas().await;
+    }
+
+    async fn note_missing_users(&mut self) {
         let Ok(cluster) = self.cluster().await else { return };
         let users = cluster.on(Route::Any, async |client| client.describe_users(None).await).await;
         // An old source cannot list them, and a missing right is reported with the ACLs.
         let Ok(users) = users else { return };
         let image = self.context.destination.image();
         let local: HashSet<_> = image.scram_records().map(|(name, _)| name).collect();
-        let missing: Vec<_> = users.keys().filter(|name| !local.contains(name.as_str())).collect();
-        let named: Vec<_> =
-            missing.iter().take(USERS_NAMED_MAX).map(|name| name.as_str()).collect();
-        let more = missing.len() - named.len();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let note = format!(
-            "SCRAM users of the source that this broker lacks: {}{more}; create them with `highwater user create`",
-            named.join(", ")
-        );
-        self.context.status.borrow_mut().set_note("users", (!missing.is_empty()).then_some(note));
+        let missing = users.keys().filter(|name| !local.contains(name.as_str()));
+        let note = some_of(missing, ", ").map(|names| {
+            format!(
+                "SCRAM users of the source that this broker lacks: {names}; create them with \
+                 `highwater user create`"
+            )
+        });
+        self.context.status.borrow_mut().set_note("users", note);
+    }
+
+    async fn note_missing_quotas(&mut self) {
+        let Ok(cluster) = self.cluster().await else { return };
+        let describe = async |client: &mut Client| client.describe_quotas(&[], false).await;
+        let note = match cluster.on(Route::Any, describe).await {
+            Ok(quotas) => {
+                let image = self.context.destination.image();
+                let local: BTreeSet<_> =
+                    image.quotas().map(|quota| (quota.entity, quota.key)).collect();
+                let missing = quotas.iter().filter_map(|quota| {
+                    let text = format!("{}={} for {}", quota.key, quota.value, quota.entity);
+                    let is_local = local.contains(&(quota.entity.clone(), quota.key.clone()));
+                    (!is_local).then(|| Problem::other(text))
+                });
+                some_of(missing, "; ").map(|quotas| {
+                    format!(
+                        "quotas of the source that this broker lacks: {quotas}; create them with \
+                         `highwater quota set`"
+                    )
+                })
+            }
+            Err(error) if error.is_transient() => return,
+            Err(error) => {
+                let what = "the quotas of the source are not copied, and cannot be listed";
+                Some(Problem::from(error).during(what).to_string())
+            }
+        };
+        self.context.status.borrow_mut().set_note("quotas", note);
     }
 }

@@ -57,7 +57,7 @@ impl Refresher<'_> {
         };
         if is_too_far_behind() {
             // Without a high watermark, even a complete log counts as behind.
-            self.read_watermarks(std::slice::from_ref(name)).await?;
+            self.source.read_watermarks(std::slice::from_ref(name)).await?;
         }
         if !is_too_far_behind() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Creates the source's new topics, and copies the configs of topics and groups.
+//! Creates the source's new topics, and copies the configs of topics.
 
 use std::collections::HashMap;
 
@@ -6,28 +6,26 @@ use highwater_broker::mirror::LocalLog;
 use highwater_broker::topics::TopicSpec;
 use highwater_config::mirror::{MirrorState, MirroredTopic};
 use highwater_config::{Overrides, validate_topic_overrides};
-use highwater_kafka_client::{
-    Client, ClientError, ConfigEntry, ConfigResource as Described, Route,
-};
+use highwater_kafka_client::{ConfigEntry, ConfigResource as Described};
 use highwater_metadata::ConfigResource;
 use highwater_observe::{info, warn};
 use highwater_types::{Offset, TopicName};
 
 use super::Refresher;
 use super::configs::{self, CopiedConfigs};
+use super::source::Entries;
+use crate::context::Context;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
 use crate::status::{Part, indexes};
 
-/// The resources of one DescribeConfigs request, and the topics of one metadata change.
-const RESOURCES_MAX: usize = 100;
-/// A topic starts with at most this many partitions, so that one change can create a full request.
+/// The topics of one metadata change.
+const CREATED_MAX: usize = 100;
+/// A topic starts with at most this many partitions, so that one change can create that many.
 const FIRST_PARTITIONS_MAX: usize = 50;
 /// With more topics, each refresh copies the configs of the next ones.
 const TOPICS_IN_TURN: usize = 1_000;
 const NOTES_MAX: usize = 100;
-/// The subject of a note.
-const GROUP_CONFIGS: &str = "the configs of groups";
 
 /// The existing topics whose configs a refresh copies.
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +35,6 @@ pub(crate) enum ConfigScope<'a> {
     /// Also creates the missing ones among these, although discovery has ended.
     Started(&'a Patterns),
 }
-
-type Entries = Result<Vec<ConfigEntry>, ClientError>;
 
 impl Refresher<'_> {
     /// Without `has_acls`, no topic is created.
@@ -53,19 +49,20 @@ impl Refresher<'_> {
             let Some(cause) = problems.get(&Part::Acls).cloned() else { return Ok(()) };
             problems.extend(new.drain(..).map(|name| (Part::Configs(name), cause.clone())));
         }
-        for names in new.chunks(RESOURCES_MAX) {
-            let described = self.describe_topics(names).await?;
-            self.create_topics(described)?;
+        let mut created: Vec<_> = self.describe_topics(&new).await?.into_iter().collect();
+        created.sort_unstable();
+        for topics in created.chunks(CREATED_MAX) {
+            self.create_topics(topics)?;
+            // A creation blocks, and `describe` and the fetchers share the thread.
+            tokio::task::yield_now().await;
         }
-        for names in existing.chunks(RESOURCES_MAX) {
-            // The source may have ended compaction for any record that arrives after its response.
-            let mut ends = self.compacted_log_ends(names);
-            let mut described = self.describe_topics(names).await?;
-            self.guard_tombstones(&mut described).await?;
-            ends.retain(|(name, ..)| described.contains_key(*name));
-            self.update_topics(described)?;
-            ends.iter().for_each(|(_, log, end)| log.allow_cleaning_to(*end));
-        }
+        // The source may have ended compaction for any record that arrives after its response.
+        let mut ends = self.compacted_log_ends(&existing);
+        let mut described = self.describe_topics(&existing).await?;
+        self.guard_tombstones(&mut described).await?;
+        ends.retain(|(name, ..)| described.contains_key(*name));
+        self.update_topics(described)?;
+        ends.iter().for_each(|(_, log, end)| log.allow_cleaning_to(*end));
         Ok(())
     }
 
@@ -104,7 +101,7 @@ impl Refresher<'_> {
             listed.filter(|(name, _)| image.topic(name.as_str()).is_none() && may_create(name));
         let mirrored = status.topics.iter().filter(|(name, source)| {
             let is_same = |local: &std::sync::Arc<highwater_metadata::Topic>| {
-                super::leaders::is_copy_of(local, source.id, source.partitions.len())
+                super::leaders::is_copy_of(&image, local, source.id, source.partitions.len())
             };
             image.topic(name.as_str()).is_some_and(is_same)
                 && image
@@ -127,9 +124,14 @@ impl Refresher<'_> {
         names: &[TopicName],
     ) -> Result<HashMap<TopicName, Overrides>, Problem> {
         let resources: Vec<_> = names.iter().map(|name| Described::Topic(name.as_str())).collect();
+        let context = self.context;
+        let is_copy = self.is_copy;
+        let results = self
+            .source
+            .describe_configs(&resources, |_, entries| topic_overrides(context, entries, is_copy));
         let mut described = HashMap::new();
-        for (name, entries) in names.iter().zip(self.describe(&resources).await?) {
-            let copied = self.topic_overrides(entries).map(|overrides| {
+        for (name, overrides) in names.iter().zip(results.await?) {
+            let copied = overrides.map(|overrides| {
                 described.insert(name.clone(), overrides);
             });
             let copied =
@@ -142,73 +144,21 @@ impl Refresher<'_> {
     /// True if the source has mirrored one of these topics from this broker. Fails if it still
     /// does.
     pub(crate) async fn is_former_standby(&mut self, names: &[TopicName]) -> Result<bool, Problem> {
+        let context = self.context;
+        let resources: Vec<_> = names.iter().map(|name| Described::Topic(name.as_str())).collect();
+        let results = self.source.describe_configs(&resources, |_, entries| {
+            was_copied_from_here(context, &entries.unwrap_or_default())
+        });
         let mut is_former_standby = false;
-        for names in names.chunks(RESOURCES_MAX) {
-            let resources: Vec<_> =
-                names.iter().map(|name| Described::Topic(name.as_str())).collect();
-            for (name, entries) in names.iter().zip(self.describe(&resources).await?) {
-                let was_copied = self.was_copied_from_here(&entries.unwrap_or_default());
-                is_former_standby |= was_copied.map_err(|problem| problem.during(name))?;
-            }
+        for (name, was_copied) in names.iter().zip(results.await?) {
+            is_former_standby |= was_copied.map_err(|problem| problem.during(name))?;
         }
         Ok(is_former_standby)
     }
 
-    /// Fails if the source still mirrors the topic from this broker.
-    fn was_copied_from_here(&self, entries: &[ConfigEntry]) -> Result<bool, Problem> {
-        let configs =
-            entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)));
-        let own_id = &self.context.destination.image().cluster_id;
-        match MirroredTopic::of(&configs.collect())
-            .filter(|topic| topic.source_cluster_id == **own_id)
-        {
-            Some(topic) if topic.state.is_read_only() => Err(Problem::other(
-                "the source is this broker's standby; run `highwater mirror stop` there first",
-            )),
-            found => Ok(found.is_some()),
-        }
-    }
-
-    async fn describe(&mut self, resources: &[Described<'_>]) -> Result<Vec<Entries>, Problem> {
-        let describe =
-            async |client: &mut Client| client.describe_resources(resources, false).await;
-        Ok(self.cluster().await?.on(Route::Any, describe).await?)
-    }
-
-    fn topic_overrides(&self, entries: Entries) -> Result<Overrides, Problem> {
-        let excluded = &self.context.config().expect("there is a source").excluded_configs;
-        let defaults = self.context.destination.configs();
-        let entries = entries?;
-        self.was_copied_from_here(&entries)?;
-        let copied =
-            configs::of_topic(&entries, defaults.layers(), excluded).map_err(Problem::other)?;
-        let mut overrides = self.note_skipped(copied, |name| format!("the topic config {name}"));
-        if self.is_copy {
-            overrides.insert("retention.ms".to_owned(), "-1".to_owned());
-        }
-        validate_topic_overrides(defaults.layers(), &overrides)
-            .map_err(|error| Problem::other(format!("{error}; see topic.properties.exclude")))?;
-        Ok(overrides)
-    }
-
-    fn note_skipped(&self, copied: CopiedConfigs, subject: impl Fn(&str) -> String) -> Overrides {
-        let notes = &mut self.context.status.borrow_mut().notes;
-        for (name, reason) in copied.skipped {
-            let subject = Problem::other(subject(&name)).to_string();
-            if !notes.contains_key(&subject) && notes.len() < NOTES_MAX {
-                let note = Problem::other(format!("{subject} is not copied: {reason}")).to_string();
-                warn!("{note}");
-                notes.insert(subject, note);
-            }
-        }
-        copied.overrides
-    }
-
-    fn create_topics(&self, described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
+    fn create_topics(&self, described: &[(TopicName, Overrides)]) -> Result<(), Problem> {
         let context = self.context;
         let mut status = context.status.borrow_mut();
-        let mut described: Vec<_> = described.into_iter().collect();
-        described.sort_unstable();
         let topics = described.iter().map(|(name, overrides)| {
             let source = &status.topics[name];
             let spec = TopicSpec {
@@ -224,18 +174,18 @@ impl Refresher<'_> {
         let source_id = status.source_cluster_id.as_deref().unwrap_or_default();
         let state = MirroredTopic::starting(source_id, context.wall());
         let created = context.destination.create_topics(topics.collect(), &state)?;
-        for ((name, _), created) in described.into_iter().zip(created) {
+        for ((name, _), created) in described.iter().zip(created) {
             let created = created.map(|_| info!(topic = %name, "mirroring a new topic"));
-            if let Some(source) = status.topics.get_mut(&name).filter(|_| created.is_ok()) {
+            if let Some(source) = status.topics.get_mut(name).filter(|_| created.is_ok()) {
                 source.partitions.iter_mut().for_each(|partition| partition.is_new = true);
             }
             let created =
                 created.map_err(|error| Problem::from(error).during("cannot create the topic"));
-            status.settle(Part::Configs(name), created);
+            status.settle(Part::Configs(name.clone()), created);
         }
         drop(status);
         context.update_discovery();
-        Ok(())
+        self.store_source_ids()
     }
 
     fn update_topics(&self, mut described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
@@ -250,55 +200,54 @@ impl Refresher<'_> {
             }
         })?)
     }
+}
 
-    /// Copies the configs of the source's groups that have any, and removes those of `listed`
-    /// groups that have none there.
-    pub(super) async fn copy_group_configs(&mut self, listed: &[String]) -> Result<(), Problem> {
-        let selection = &self.context.config().expect("there is a source").groups;
-        let cluster = self.cluster().await?;
-        let mut groups = match cluster.on(Route::Any, Client::configured_groups).await {
-            Ok(groups) => groups,
-            Err(error) if error.is_transient() => return Err(error.into()),
-            // That needs DescribeConfigs on the cluster, which a source without queues can
-            // withhold.
-            Err(error) => {
-                let note = Problem::from(error).during("the configs of groups are not copied");
-                let notes = &mut self.context.status.borrow_mut().notes;
-                if notes.insert(GROUP_CONFIGS.to_owned(), note.to_string()).is_none() {
-                    warn!("{note}");
-                }
-                return Ok(());
-            }
-        };
-        self.context.status.borrow_mut().notes.remove(GROUP_CONFIGS);
-        let image = self.context.destination.image();
-        let has_configs =
-            |group: &&String| !image.overrides(&ConfigResource::Group((*group).clone())).is_empty();
-        // Only a source that lists configured groups can describe any.
-        let previous = std::mem::replace(&mut self.configured_groups, groups.clone());
-        groups.extend(previous);
-        let may_describe = !groups.is_empty();
-        groups.extend(listed.iter().filter(has_configs).filter(|_| may_describe).cloned());
-        groups.retain(|group| !group.is_empty() && selection.contains(group));
-        groups.sort_unstable();
-        groups.dedup();
-        for groups in groups.chunks(RESOURCES_MAX) {
-            let resources: Vec<_> = groups.iter().map(|group| Described::Group(group)).collect();
-            for (group, entries) in groups.iter().zip(self.describe(&resources).await?) {
-                self.update_group(group, entries).map_err(|problem| {
-                    problem.during(format!("cannot copy the configs of group {group}"))
-                })?;
-            }
+/// Fails if the source still mirrors the topic from this broker.
+fn was_copied_from_here(context: &Context, entries: &[ConfigEntry]) -> Result<bool, Problem> {
+    let configs =
+        entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)));
+    let own_id = &context.destination.image().cluster_id;
+    match MirroredTopic::of(&configs.collect()).filter(|topic| topic.source_cluster_id == **own_id)
+    {
+        Some(topic) if topic.state.is_read_only() => Err(Problem::other(
+            "the source is this broker's standby; run `highwater mirror stop` there first",
+        )),
+        found => Ok(found.is_some()),
+    }
+}
+
+fn topic_overrides(
+    context: &Context,
+    entries: Entries,
+    is_copy: bool,
+) -> Result<Overrides, Problem> {
+    let excluded = &context.config().expect("there is a source").excluded_configs;
+    let defaults = context.destination.configs();
+    let entries = entries?;
+    was_copied_from_here(context, &entries)?;
+    let copied = configs::of_topic(entries, defaults.layers(), excluded).map_err(Problem::other)?;
+    let mut overrides = note_skipped(context, copied, |name| format!("the topic config {name}"));
+    if is_copy {
+        overrides.insert("retention.ms".to_owned(), "-1".to_owned());
+    }
+    validate_topic_overrides(defaults.layers(), &overrides)
+        .map_err(|error| Problem::other(format!("{error}; see topic.properties.exclude")))?;
+    Ok(overrides)
+}
+
+pub(super) fn note_skipped(
+    context: &Context,
+    copied: CopiedConfigs,
+    subject: impl Fn(&str) -> String,
+) -> Overrides {
+    let notes = &mut context.status.borrow_mut().notes;
+    for (name, reason) in copied.skipped {
+        let subject = Problem::other(subject(&name)).to_string();
+        if !notes.contains_key(&subject) && notes.len() < NOTES_MAX {
+            let note = Problem::other(format!("{subject} is not copied: {reason}")).to_string();
+            warn!("{note}");
+            notes.insert(subject, note);
         }
-        Ok(())
     }
-
-    fn update_group(&self, group: &str, entries: Entries) -> Result<(), Problem> {
-        let destination = &self.context.destination;
-        let copied = configs::of_group(&entries?, destination.configs().layers());
-        let copied =
-            self.note_skipped(copied, |name| format!("the config {name} of group {group}"));
-        let resource = [ConfigResource::Group(group.to_owned())];
-        Ok(destination.change_configs(&resource, |_, overrides| overrides.clone_from(&copied))?)
-    }
+    copied.overrides
 }

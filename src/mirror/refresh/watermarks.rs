@@ -9,18 +9,16 @@ use highwater_log::FOLLOWED_OFFSET_MAX;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
 
-use super::Refresher;
+use super::Source;
 use crate::problem::Problem;
 use crate::status::indexes;
 
-/// The most partitions in one request.
-const PARTITIONS_MAX: usize = 10_000;
 /// The least time between two changes of a topic's `caught_up_at`.
 const CATCH_UP_STEP_MS_MIN: i64 = 1_000;
 
 pub(crate) type Listed = BTreeMap<TopicPartition, Result<Offset, Problem>>;
 
-impl Refresher<'_> {
+impl Source<'_> {
     /// Looks up an offset in each partition of `topics`.
     pub(crate) async fn list_offsets(
         &mut self,
@@ -39,21 +37,19 @@ impl Refresher<'_> {
         }
         let cluster = self.cluster().await?;
         let mut listed = Listed::new();
-        for (leader, all) in &by_leader {
-            for led in all.chunks(PARTITIONS_MAX) {
-                let mut list = async |client: &mut Client| client.offsets_of(led, at).await;
-                let results: Vec<_> = match cluster.once(Route::Broker(*leader), &mut list).await {
-                    Ok(results) => results.into_iter().map(|result| check(at, result?)).collect(),
-                    Err(_) if *leader < 0 => {
-                        vec![
-                            Err(Problem::new(Cause::Unreachable, "it has no leader at the source"));
-                            led.len()
-                        ]
-                    }
-                    Err(error) => vec![Err(error.into()); led.len()],
-                };
-                listed.extend(led.iter().map(|led| led.partition.clone()).zip(results));
-            }
+        for (leader, led) in &by_leader {
+            let mut list = async |client: &mut Client| client.offsets_of(led, at).await;
+            let results: Vec<_> = match cluster.once(Route::Broker(*leader), &mut list).await {
+                Ok(results) => results.into_iter().map(|result| check(at, result?)).collect(),
+                Err(_) if *leader < 0 => {
+                    vec![
+                        Err(Problem::new(Cause::Unreachable, "it has no leader at the source"));
+                        led.len()
+                    ]
+                }
+                Err(error) => vec![Err(error.into()); led.len()],
+            };
+            listed.extend(led.iter().map(|led| led.partition.clone()).zip(results));
         }
         Ok(listed)
     }

@@ -95,12 +95,15 @@ fn a_local_topic_is_not_taken_over_and_a_selected_name_is_not_created_automatica
         mirror.try_run("topic describe new").is_ok()
     };
     assert!(!is_created());
-    assert!(mirror.run("mirror stop").contains("its own of the same name: t;"));
+    assert!(mirror.run("mirror describe").contains("its own of the same name: t;"));
+    mirror.assert_refuses("mirror stop", &["t: this broker has its own topic"]);
+    mirror.restart_with_file(&source, "topics.exclude=t");
+    mirror.run("mirror stop");
     assert!(is_created());
 }
 
 #[test]
-fn a_promoted_topic_that_hides_a_new_one_of_the_source_is_named() {
+fn a_promoted_topic_that_hides_a_new_one_of_the_source_prevents_the_cutover() {
     let source = Node::with_topic();
     source.run("topic create other");
     let mirror = source.mirror();
@@ -108,7 +111,7 @@ fn a_promoted_topic_that_hides_a_new_one_of_the_source_is_named() {
     assert!(!mirror.run("mirror stop --topics t").contains("same name"));
     source.run("topic delete t");
     source.run("topic create t");
-    assert!(mirror.run("mirror stop").contains("its own of the same name: t;"));
+    mirror.assert_refuses("mirror stop", &["t: this broker has its own topic"]);
 }
 
 #[test]
@@ -218,11 +221,14 @@ fn the_mirror_only_reads_from_its_source() {
         ListConfigResources,
         DescribeAcls,
         DescribeUserScramCredentials,
-        FindCoordinator,
+        DescribeClientQuotas,
+        DescribeLogDirs,
         ListGroups,
         OffsetFetch,
         DescribeShareGroupOffsets,
     ];
+    // Only a group that the source does not list needs it.
+    sent.lock().remove(&(FindCoordinator as i16));
     assert_eq!(*sent.lock(), BTreeSet::from(reads.map(|key| key as i16)));
 }
 

@@ -58,7 +58,7 @@ fn from_becomes_the_log_start_offset_except_in_compacted_topics() {
         source.produce(topic, &["b=1", "c=1", "d=1"]);
     }
     for (from, start) in
-        [("2", 2), ("-1", 3), ("end", 4), ("99", 4), ("1h", 0), ("2100-01-01T00:00:00Z", 4)]
+        [("2", 2), ("-1", 3), ("end", 4), ("4", 4), ("1h", 0), ("2100-01-01T00:00:00Z", 4)]
     {
         let copy = start_on_copy(&source, &format!("--from {from}"));
         assert_eq!(list_offset(&mut copy.connect(), "t", 0, -2, 0), start, "{from}");
@@ -66,6 +66,8 @@ fn from_becomes_the_log_start_offset_except_in_compacted_topics() {
         assert_eq!(copy.values("compacted").len(), 4);
         assert_eq!(copy.produce("t", &["new"]), 4);
     }
+    let error = copy(&source, "--from 20260501", &TempDir::new().unwrap()).unwrap_err();
+    assert!(error.to_string().contains("20260501 is an offset beyond"), "{error}");
 }
 
 #[test]

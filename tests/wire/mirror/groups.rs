@@ -146,7 +146,8 @@ fn an_offset_waits_for_the_output_that_was_produced_before_it() {
     mirror.await_error("output", "MIRRORING", "");
     source.produce("output", &["result"]);
     source.commit("g", "t", (3, 0, ""));
-    let reads = source.inject(Fault::count().api("OffsetFetch").always()).unwrap();
+    // Each refresh of the groups ends with this request.
+    let reads = source.inject(Fault::count().api("DescribeClientQuotas").always()).unwrap();
     wait_for(|| source.fault(reads).unwrap().fired, |count| *count > 5);
     assert_eq!(mirror.committed("g", "t"), None);
     source.remove_fault(failure);

@@ -120,3 +120,19 @@ fn the_file_selects_topics_and_configs() {
     let configs = configs(&mut mirror.connect(), "orders");
     assert_eq!([&configs["retention.ms"], &configs["segment.ms"]], ["7200000", "90000"]);
 }
+
+#[test]
+fn deleted_records_do_not_return_after_a_crash_without_the_source() {
+    let source = Node::with_topic();
+    source.produce("t", &["deleted", "kept"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    source.run("topic trim t --before 1 --execute");
+    mirror.await_copy_of(&source);
+    // The next fetch begins when the log start offset is durable.
+    source.produce("t", &["later"]);
+    mirror.await_end("t", 3);
+    source.stop().unwrap();
+    mirror.crash_and_restart();
+    assert_eq!(mirror.values("t"), ["kept", "later"]);
+}

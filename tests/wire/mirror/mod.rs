@@ -5,14 +5,18 @@ mod commands;
 mod contents;
 mod copy;
 mod deliveries;
+mod distance;
 mod divergence;
 mod groups;
+mod link;
 mod metadata;
 mod node;
+mod omissions;
 mod records;
 mod requests;
 #[cfg(feature = "gateway")]
 mod schemas;
 mod security;
+mod sources;
 mod stored;
 mod untrusted;

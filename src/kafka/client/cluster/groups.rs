@@ -3,6 +3,7 @@
 use highwater_coordinator::streams::messages::DescribedGroup;
 use highwater_kafka::ErrorCode;
 
+use super::routing::coordinator_key;
 use super::{Cluster, PartitionKey, Route};
 use crate::groups::group_label;
 use crate::{
@@ -10,25 +11,60 @@ use crate::{
     ListedTransaction, PartitionOutcome, Topics, TransactionDescription, TransactionFilter,
 };
 
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// Whether every coordinator has contributed to a listing.
+#[derive(Debug)]
+pub enum Completeness {
+    Complete,
+    /// A partition of the coordinators' topic has no leader.
+    Partial(ClientError),
+    /// The caller may not describe the coordinators' topic.
+    Unknown,
+}
+
 impl Cluster {
     /// Returns the node id and the advertised address of a coordinator.
     pub async fn coordinator(&mut self, of: Coordinated<'_>) -> Result<(i32, String), ClientError> {
         self.on(Route::Any, async |client| client.coordinator(of).await).await
     }
 
-    /// Lists the groups of all brokers, sorted by id. An empty filter matches all.
+    /// Lists the groups of all brokers, sorted by id. An empty filter matches all. Fails if some
+    /// groups have no coordinator.
     pub async fn list_groups(
         &mut self,
         states: &[String],
         types: &[String],
     ) -> Result<Vec<ListedGroup>, ClientError> {
         let list = async |client: &mut Client| client.list_groups(states, types).await;
-        let lists = self.on_every_coordinator("__consumer_offsets", list).await?;
-        Ok(merge(lists, |listed| &listed.group))
+        let lists = self.on_every_coordinator(OFFSETS_TOPIC, list).await?;
+        Ok(self.merge_groups(lists))
     }
 
-    /// As [`Self::on_every_broker`], and again if a partition of `topic` has moved meanwhile. It
-    /// may have gone to a broker that had responded already.
+    /// Lists the groups whose coordinators are up, sorted by id.
+    pub async fn list_available_groups(
+        &mut self,
+    ) -> Result<(Vec<ListedGroup>, Completeness), ClientError> {
+        let mut list = async |client: &mut Client| client.list_groups(&[], &[]).await;
+        let (lists, completeness) = self.on_live_coordinators(OFFSETS_TOPIC, &mut list).await?;
+        Ok((self.merge_groups(lists), completeness))
+    }
+
+    /// The broker that lists a group is its coordinator.
+    fn merge_groups(&mut self, lists: Vec<(i32, Vec<ListedGroup>)>) -> Vec<ListedGroup> {
+        self.coordinators.clear();
+        for (id, groups) in &lists {
+            let Some(address) = self.brokers.get(id) else { continue };
+            for listed in groups {
+                let key = coordinator_key(Coordinated::Group(&listed.group));
+                self.coordinators.insert(key, address.clone());
+            }
+        }
+        merge(lists, |listed| &listed.group)
+    }
+
+    /// As [`Self::on_every_broker`], but fails unless each partition of `topic` has had the same
+    /// leader throughout. A broker has no error for the partitions that it does not lead.
     pub async fn on_every_coordinator<T>(
         &mut self,
         topic: &str,
@@ -36,10 +72,27 @@ impl Cluster {
     ) -> Result<Vec<(i32, T)>, ClientError> {
         let mut deadline = self.deadline();
         loop {
-            let before = self.leader_epochs(topic).await;
-            let results = self.on_every_broker(&mut call).await?;
-            if self.leader_epochs(topic).await == before {
-                return Ok(results);
+            match self.on_live_coordinators(topic, &mut call).await? {
+                (results, Completeness::Complete | Completeness::Unknown) => return Ok(results),
+                (_, Completeness::Partial(_)) if deadline.wait_for_retry().await => {}
+                (_, Completeness::Partial(error)) => return Err(error),
+            }
+        }
+    }
+
+    /// Starts over if a partition of `topic` has moved meanwhile. It may have gone to a broker that
+    /// had responded already.
+    async fn on_live_coordinators<T>(
+        &mut self,
+        topic: &str,
+        call: &mut impl AsyncFnMut(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<(Vec<(i32, T)>, Completeness), ClientError> {
+        let mut deadline = self.deadline();
+        loop {
+            let before = self.leaders_of(topic).await?;
+            let results = self.on_every_broker(&mut *call).await?;
+            if self.leaders_of(topic).await? == before {
+                return Ok((results, self.completeness(topic, before)));
             }
             if !deadline.wait_for_retry().await {
                 let what = format!("the partitions of {topic} keep moving");
@@ -48,14 +101,32 @@ impl Cluster {
         }
     }
 
-    /// Empty if there is only one broker, or the topic does not exist or is hidden.
-    async fn leader_epochs(&mut self, topic: &str) -> Vec<i32> {
-        if self.broker_ids().len() == 1 {
-            return Vec::new();
+    /// The leader and its epoch for each partition of `topic`; `None` if the topic is hidden.
+    async fn leaders_of(&mut self, topic: &str) -> Result<Option<Vec<(i32, i32)>>, ClientError> {
+        let topics = match self.describe(Topics::Named(&[topic])).await {
+            Ok(described) => described.topics,
+            Err(error) => match error.code() {
+                Some(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
+                Some(ErrorCode::TopicAuthorizationFailed) => return Ok(None),
+                _ => return Err(error),
+            },
+        };
+        let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
+        Ok(Some(partitions.map(|partition| (partition.leader, partition.leader_epoch)).collect()))
+    }
+
+    fn completeness(&self, topic: &str, leaders: Option<Vec<(i32, i32)>>) -> Completeness {
+        let Some(leaders) = leaders else { return Completeness::Unknown };
+        match leaders.iter().position(|(leader, _)| !self.brokers.contains_key(leader)) {
+            Some(index) => {
+                let what = format!("the list would be incomplete: {topic}-{index} has no leader");
+                Completeness::Partial(ClientError::refused(
+                    what,
+                    ErrorCode::CoordinatorNotAvailable,
+                ))
+            }
+            None => Completeness::Complete,
         }
-        let described = self.describe(Topics::Named(&[topic])).await;
-        let topics = described.into_iter().flat_map(|described| described.topics);
-        topics.flat_map(|topic| topic.partitions).map(|partition| partition.leader_epoch).collect()
     }
 
     /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.

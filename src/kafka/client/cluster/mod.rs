@@ -8,6 +8,7 @@
 mod admin;
 mod fetcher;
 mod groups;
+mod many_groups;
 mod partitions;
 mod producer;
 mod routing;
@@ -24,6 +25,7 @@ use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
 pub use self::fetcher::Fetcher;
+pub use self::groups::Completeness;
 pub use self::producer::{Producer, Sequence};
 pub use self::routing::Route;
 pub use self::transaction::Transactions;
@@ -38,7 +40,7 @@ pub struct ClusterOptions {
     /// A comma-separated list of `host:port`.
     pub bootstrap: String,
     pub client_id: String,
-    /// The timeout for connecting, for each response, and for the retries of one call.
+    /// The timeout for connecting, for a silent broker, and for the retries of one call.
     pub timeout: Duration,
     pub security: Arc<ClientSecurity>,
     /// The pool for the responses of a client inside a broker.

@@ -1,12 +1,16 @@
 //! Finds the broker for a request, and maintains the metadata cache and the connection pool.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use highwater_kafka::ErrorCode;
 use highwater_types::PartitionIndex;
 
 use super::Cluster;
 use crate::{Client, ClientError, ClusterDescription, Coordinated, Topics};
+
+/// After this long without a response, another broker is asked for the metadata.
+const METADATA_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The broker that must handle a request.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +32,15 @@ impl Cluster {
         &mut self,
         topics: Topics<'_>,
     ) -> Result<ClusterDescription, ClientError> {
-        let described = self.on(Route::Any, async |client| client.describe(topics).await).await?;
+        // Later attempts get the whole timeout, since all brokers may be that slow.
+        let mut has_alternative = self.brokers.len() > 1;
+        let describe = async |client: &mut Client| {
+            if std::mem::take(&mut has_alternative) {
+                client.connection.limit_next_timeout(METADATA_SILENCE_MAX);
+            }
+            client.describe(topics).await
+        };
+        let described = self.on(Route::Any, describe).await?;
         self.learn(&described);
         Ok(described)
     }
@@ -59,9 +71,13 @@ impl Cluster {
             }
             Route::Coordinator(of) => self.coordinator_address(of).await?,
         };
-        match take_open(&mut self.connections, &address) {
+        self.acquire_at(&address).await
+    }
+
+    pub(super) async fn acquire_at(&mut self, address: &str) -> Result<Client, ClientError> {
+        match take_open(&mut self.connections, address) {
             Some(client) => Ok(client),
-            None => self.options.open(&address).await,
+            None => self.options.open(address).await,
         }
     }
 
@@ -191,10 +207,17 @@ impl Cluster {
         let found = client.coordinator(of).await;
         self.release(client, found.as_ref().err());
         let (id, advertised) = found?;
-        let only = self.brokers.get(&id).filter(|_| !self.has_several_brokers);
-        let address = only.cloned().unwrap_or(advertised);
+        let address = self.address_of(id, advertised);
         self.coordinators.insert(key, address.clone());
         Ok(address)
+    }
+
+    /// The only broker of a cluster keeps the address that has reached it.
+    pub(super) fn address_of(&self, id: i32, advertised: String) -> String {
+        match self.brokers.get(&id) {
+            Some(address) if !self.has_several_brokers => address.clone(),
+            _ => advertised,
+        }
     }
 }
 
@@ -207,6 +230,6 @@ pub(super) fn take_open(
     connections.remove(address).filter(|client| client.connection.is_open())
 }
 
-fn coordinator_key(of: Coordinated<'_>) -> (i8, String) {
+pub(super) fn coordinator_key(of: Coordinated<'_>) -> (i8, String) {
     (of.key_type(), of.key().to_owned())
 }

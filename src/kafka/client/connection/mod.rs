@@ -1,6 +1,7 @@
 //! One connection to a broker: version negotiation, request framing and response matching.
 
 mod login;
+mod pipeline;
 mod transport;
 
 use std::collections::HashMap;
@@ -21,7 +22,9 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use self::login::Session;
-use self::transport::{Memory, Transport, charged, is_closed, response_bytes_max, tls_failure};
+use self::transport::{
+    Memory, Silence, Transport, charged, is_closed, response_bytes_max, tls_failure,
+};
 use super::ClientError;
 
 /// The default timeout for a response.
@@ -37,7 +40,7 @@ pub struct Connect<'a> {
     pub address: &'a str,
     /// The client id that appears in the broker's logs and quotas.
     pub client_id: &'a str,
-    /// The timeout for connecting and for each response.
+    /// The timeout for connecting, and for a silence before or within a response.
     pub timeout: Duration,
 }
 
@@ -55,7 +58,13 @@ pub(super) struct Connection {
     has_failed_login: bool,
     /// How long the broker may leave the next request unread, because of a quota.
     pause: Duration,
+    /// Replaces `timeout` for the next response.
+    next_timeout: Option<Duration>,
     next_correlation_id: i32,
+    /// The number of requests whose responses have not been read.
+    in_flight: i32,
+    /// The part of a pipeline that has not been written yet.
+    unsent: Bytes,
     versions: VersionRanges,
 }
 
@@ -131,7 +140,10 @@ impl Connection {
             session: None,
             has_failed_login: false,
             pause: Duration::ZERO,
+            next_timeout: None,
             next_correlation_id: 0,
+            in_flight: 0,
+            unsent: Bytes::new(),
             versions: HashMap::new(),
         };
         connection.versions = connection.request_api_versions().await?;
@@ -234,13 +246,18 @@ impl Connection {
         self.pause = Duration::from_millis(throttle_time_ms.max(0).unsigned_abs().into());
     }
 
+    /// Lowers the timeout of the next request.
+    pub(super) fn limit_next_timeout(&mut self, limit: Duration) {
+        self.next_timeout = Some(self.timeout.min(limit));
+    }
+
     pub(super) fn address(&self) -> &str {
         &self.address
     }
 
     /// Whether this idle connection can take another request.
     pub(super) fn is_open(&self) -> bool {
-        !self.has_failed_login && self.transport.is_open()
+        !self.has_failed_login && self.in_flight == 0 && self.transport.is_open()
     }
 
     /// Builds the error for an invalid response.
@@ -354,16 +371,25 @@ impl Connection {
         broker_wait: Duration,
     ) -> Result<Bytes, ClientError> {
         self.write(frame).await?;
-        let after = self.timeout + broker_wait + std::mem::take(&mut self.pause);
-        let response = match timeout(after, self.transport.read_frame(self.memory.as_ref())).await {
-            Ok(response) => response.map_err(|source| self.io_error(source))?,
-            Err(_) => {
-                return Err(ClientError::Timeout { address: self.address.clone(), after });
-            }
-        };
+        self.in_flight = 1;
+        self.read_body(header_version, broker_wait).await
+    }
+
+    /// Returns the body of the response to the oldest request in flight.
+    async fn read_body(
+        &mut self,
+        header_version: i16,
+        broker_wait: Duration,
+    ) -> Result<Bytes, ClientError> {
+        assert!(self.in_flight > 0, "a response follows its request");
+        let timeout = self.next_timeout.take().unwrap_or(self.timeout);
+        let silence = timeout + broker_wait + std::mem::take(&mut self.pause);
+        let read = self.transport.read_frame(&mut self.unsent, self.memory.as_ref(), silence).await;
+        let response = read.map_err(|source| self.io_error(source))?;
+        self.in_flight -= 1;
         let mut header = Reader::new(&response, false);
         let correlation_id = header.int32().map_err(|error| self.malformed(error.to_string()))?;
-        if correlation_id != self.next_correlation_id {
+        if correlation_id != self.next_correlation_id.wrapping_sub(self.in_flight) {
             return Err(self.malformed("the response has an unexpected correlation id"));
         }
         let mut tags = Reader::at(&response, header.position(), header_version >= 1);
@@ -372,16 +398,14 @@ impl Connection {
     }
 
     async fn write(&mut self, frame: &[u8]) -> Result<(), ClientError> {
-        let after = self.timeout;
-        let written = timeout(after, self.transport.write(frame)).await;
-        match written {
-            Ok(written) => written.map_err(|source| self.io_error(source)),
-            Err(_) => Err(ClientError::Timeout { address: self.address.clone(), after }),
-        }
+        self.transport.write(frame, self.timeout).await.map_err(|source| self.io_error(source))
     }
 
     fn io_error(&self, source: io::Error) -> ClientError {
         let address = self.address.clone();
+        if let Some(Silence(after)) = source.get_ref().and_then(|cause| cause.downcast_ref()) {
+            return ClientError::Timeout { address, after: *after };
+        }
         // With TLS 1.3, the broker's verdict on a client certificate takes the place of the first
         // response.
         if let Some(source) = tls_failure(&source).filter(|_| self.versions.is_empty()) {

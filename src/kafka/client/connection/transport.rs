@@ -3,13 +3,14 @@
 use std::io;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_env::{ByteBudget, BytePermit};
 use highwater_security::tls::ClientTls;
 use rustls::pki_types::ServerName;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -29,6 +30,11 @@ pub(super) enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
+
+/// No byte has moved for this long. A transfer that is slow is no error.
+#[derive(Debug, thiserror::Error)]
+#[error("the peer is silent")]
+pub(super) struct Silence(pub(super) Duration);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the listener expects TLS; use --tls, or set security.protocol to SSL or SASL_SSL")]
@@ -68,21 +74,26 @@ impl Transport {
         peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
+    /// Fails once the peer has taken no byte for `silence`.
+    pub(super) async fn write(&mut self, mut frame: &[u8], silence: Duration) -> io::Result<()> {
         match self {
-            Self::Plain(socket) => socket.write_all(frame).await,
-            Self::Tls(stream) => {
-                stream.write_all(frame).await?;
-                stream.flush().await
-            }
+            Self::Plain(socket) => write_all(socket, &mut frame, silence).await,
+            Self::Tls(stream) => write_all(stream, &mut frame, silence).await,
         }
     }
 
-    /// The frame holds its bytes of `memory` until it is dropped.
-    pub(super) async fn read_frame(&mut self, memory: Memory<'_>) -> io::Result<Bytes> {
+    /// Fails once no byte has arrived for `silence`. Meanwhile it writes from `unsent`, because a
+    /// broker reads no request while its responses are not read. The frame holds its bytes of
+    /// `memory` until it is dropped.
+    pub(super) async fn read_frame(
+        &mut self,
+        unsent: &mut Bytes,
+        memory: Memory<'_>,
+        silence: Duration,
+    ) -> io::Result<Bytes> {
         match self {
-            Self::Plain(socket) => read_frame(socket, memory).await,
-            Self::Tls(stream) => read_frame(stream, memory).await,
+            Self::Plain(socket) => read_while_writing(socket, unsent, memory, silence).await,
+            Self::Tls(stream) => read_while_writing(stream, unsent, memory, silence).await,
         }
     }
 }
@@ -101,11 +112,49 @@ pub(super) fn tls_failure(error: &io::Error) -> Option<io::Error> {
     Some(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
+async fn write_all(
+    stream: &mut (impl AsyncWrite + Unpin),
+    bytes: &mut impl Buf,
+    silence: Duration,
+) -> io::Result<()> {
+    while bytes.has_remaining() {
+        if within(silence, stream.write_buf(bytes)).await?? == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+    }
+    within(silence, stream.flush()).await?
+}
+
+async fn read_while_writing(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    unsent: &mut Bytes,
+    memory: Memory<'_>,
+    silence: Duration,
+) -> io::Result<Bytes> {
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let write = async {
+        // The read finds out whether the connection has failed.
+        let _ = write_all(&mut writer, unsent, silence).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        never = write => never,
+        frame = read_frame(&mut reader, memory, silence) => frame,
+    }
+}
+
+async fn within<F: Future>(silence: Duration, future: F) -> io::Result<F::Output> {
+    let outcome = super::timeout(silence, future).await;
+    outcome.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, Silence(silence)))
+}
+
 async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     memory: Memory<'_>,
+    silence: Duration,
 ) -> io::Result<Bytes> {
-    let length = stream.read_i32().await?;
+    let length = within(silence, stream.read_i32()).await??;
     if length.to_be_bytes().starts_with(&TLS_ALERT) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, ExpectsTls));
     }
@@ -113,11 +162,11 @@ async fn read_frame(
     let Some(length) = length else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response length"));
     };
-    let permit = reserve(memory, length).await?;
+    let permit = within(silence, reserve(memory, length)).await??;
     let mut frame = BytesMut::with_capacity(permit.as_ref().map_or(0, BytePermit::bytes));
     while frame.len() < length {
         let left = length - frame.len();
-        if stream.read_buf(&mut (&mut frame).limit(left)).await? == 0 {
+        if within(silence, stream.read_buf(&mut (&mut frame).limit(left))).await?? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }

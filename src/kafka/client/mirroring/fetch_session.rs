@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_kafka::{ErrorCode, codec};
 use highwater_types::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 use kafka_protocol::messages::FetchRequest;
@@ -49,6 +50,8 @@ impl FetchLimits {
 pub struct FetchSession {
     id: i32,
     epoch: i32,
+    /// That of the last request.
+    version: i16,
     positions: BTreeMap<TopicPartition, Position>,
     /// The topics of the session. Only a full request removes any.
     topics_by_id: HashMap<TopicId, TopicName>,
@@ -62,10 +65,56 @@ pub struct FetchSession {
 
 type Fetched = BTreeMap<TopicPartition, Result<FollowedRecords, ClientError>>;
 
+impl Client {
+    /// Fetches each of `batches` with a request of its own and without a session, all in one round
+    /// trip. Passes each response to `visit`, with whether a quota has limited it.
+    pub async fn fetch_each<'a>(
+        &mut self,
+        batches: impl Iterator<Item = &'a [(TopicPartition, Position)]>,
+        limits: FetchLimits,
+        mut visit: impl FnMut(Fetched, bool),
+    ) -> Result<(), ClientError> {
+        let batches: Vec<_> = batches.collect();
+        let positions = batches.iter().copied().flatten().map(|(_, position)| position);
+        let version = version_for(self, positions)?;
+        let requests =
+            batches.iter().map(|positions| FetchSession::for_one_request(positions, version));
+        let requests: Vec<_> = requests.map(|mut session| session.request(self, limits)).collect();
+        self.connection.pipeline(requests, version).await?;
+        for positions in batches {
+            let body = self.connection.receive_undecoded::<FetchRequest>(version).await?;
+            let mut session = FetchSession::for_one_request(positions, version);
+            let fetched = session.read(self, &body)?;
+            visit(fetched, !session.throttle_time.is_zero());
+        }
+        Ok(())
+    }
+}
+
+/// Topic ids are used only if all topics have one.
+fn version_for<'a>(
+    client: &Client,
+    mut positions: impl Iterator<Item = &'a Position>,
+) -> Result<i16, ClientError> {
+    let has_ids = positions.all(|position| !position.topic_id.is_zero());
+    let version_max = if has_ids { TOPIC_IDS_FROM } else { FLEXIBLE_FROM };
+    match client.connection.negotiate_version::<FetchRequest>(version_max)? {
+        ..VERSION_MIN => Err(ClientError::Unsupported { api: "Fetch (Kafka 2.1 or later)" }),
+        version => Ok(version),
+    }
+}
+
 impl FetchSession {
-    /// Sends only full requests, and leaves no session on the broker.
-    pub fn without_session() -> Self {
-        Self { epoch: NO_SESSION, ..Self::default() }
+    /// Leaves no session on the broker.
+    fn for_one_request(positions: &[(TopicPartition, Position)], version: i16) -> Self {
+        let ids = positions.iter().map(|(name, position)| (position.topic_id, name.topic.clone()));
+        Self {
+            epoch: NO_SESSION,
+            version,
+            topics_by_id: ids.collect(),
+            positions: positions.iter().cloned().collect(),
+            ..Self::default()
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -100,16 +149,19 @@ impl FetchSession {
         client: &mut Client,
         limits: FetchLimits,
     ) -> Result<Fetched, ClientError> {
-        let has_ids = self.positions.values().next().is_some_and(|first| !first.topic_id.is_zero());
-        let version_max = if has_ids { TOPIC_IDS_FROM } else { FLEXIBLE_FROM };
-        let version = client.connection.negotiate_version::<FetchRequest>(version_max)?;
-        if version < VERSION_MIN {
-            return Err(ClientError::Unsupported { api: "Fetch (Kafka 2.1 or later)" });
+        let version = version_for(client, self.positions.values())?;
+        if std::mem::replace(&mut self.version, version) != version {
+            // A session identifies its topics either by name or by id.
+            self.restart();
         }
-        let request = self.request(version, limits);
+        let request = self.request(client, limits);
         let body = client.connection.call_undecoded(&request, version, limits.wait).await?;
+        self.read(client, &body)
+    }
+
+    fn read(&mut self, client: &mut Client, body: &Bytes) -> Result<Fetched, ClientError> {
         let mut fetched = Fetched::new();
-        let head = fetch_response::read(&body, version, |topic, partition, code, records| {
+        let head = fetch_response::read(body, self.version, |topic, partition, code, records| {
             let topic = match topic {
                 TopicKey::Name(name) => TopicName::new(name).ok(),
                 TopicKey::Id(id) => self.topics_by_id.get(&id).cloned(),
@@ -155,7 +207,7 @@ impl FetchSession {
         self.forgotten.clear();
     }
 
-    fn request(&mut self, version: i16, limits: FetchLimits) -> FetchRequest {
+    fn request(&mut self, client: &Client, limits: FetchLimits) -> FetchRequest {
         let mut sent: Vec<_> = std::mem::take(&mut self.changed).into_iter().collect();
         let mut forgotten: Vec<_> = std::mem::take(&mut self.forgotten).into_iter().collect();
         if self.epoch <= NEW_SESSION {
@@ -166,7 +218,7 @@ impl FetchSession {
             self.topics_by_id.clear();
         }
         let topics = sent.chunk_by(|a, b| a.topic == b.topic);
-        let topics = topics.map(|partitions| self.topic(partitions, version, limits)).collect();
+        let topics = topics.map(|partitions| self.topic(client, partitions, limits)).collect();
         let forgotten = forgotten.chunk_by(|a, b| a.0.topic == b.0.topic).map(|partitions| {
             let (first, id) = &partitions[0];
             ForgottenTopic::default()
@@ -187,17 +239,17 @@ impl FetchSession {
 
     fn topic(
         &mut self,
+        client: &Client,
         partitions: &[TopicPartition],
-        version: i16,
         limits: FetchLimits,
     ) -> FetchTopic {
         let requested = partitions.iter().map(|name| {
             let position = self.positions[name];
             let last_epoch =
-                if version >= FLEXIBLE_FROM { position.last_epoch } else { LeaderEpoch::NONE };
+                if self.version >= FLEXIBLE_FROM { position.last_epoch } else { LeaderEpoch::NONE };
             FetchPartition::default()
                 .with_partition(name.partition.get())
-                .with_current_leader_epoch(position.leader_epoch.get())
+                .with_current_leader_epoch(client.current_epoch(position.leader_epoch))
                 .with_fetch_offset(position.offset.get())
                 .with_last_fetched_epoch(last_epoch.get())
                 .with_partition_max_bytes(limits.partition_bytes_max)

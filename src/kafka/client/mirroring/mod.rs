@@ -22,6 +22,8 @@ use super::data::LIST_OFFSETS_VERSION;
 use super::{Client, ClientError, OffsetAt};
 
 const EPOCH_END_VERSION: i16 = 4;
+/// The most partitions in one request.
+const PARTITIONS_MAX: usize = 10_000;
 
 /// A partition, and the epoch in which the addressed broker is believed to lead it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,67 +37,95 @@ pub type PerPartition<T> = Result<Vec<Result<T, ClientError>>, ClientError>;
 
 impl Client {
     /// Looks up an offset in each partition, as `read_uncommitted`. They must be sorted by topic.
+    /// Takes one round trip.
     pub async fn offsets_of(&mut self, partitions: &[Led], at: OffsetAt) -> PerPartition<Offset> {
-        let requested = |led: &Led| {
-            ListOffsetsPartition::default()
-                .with_partition_index(led.partition.partition.get())
-                .with_current_leader_epoch(led.leader_epoch.get())
-                .with_timestamp(at.number())
-        };
+        let version =
+            self.connection.negotiate_version::<ListOffsetsRequest>(LIST_OFFSETS_VERSION)?;
+        let requests = partitions.chunks(PARTITIONS_MAX).map(|led| self.offsets_request(led, at));
+        let requests: Vec<_> = requests.collect();
+        self.connection.pipeline(requests, version).await?;
+        let mut offsets = Vec::new();
+        for partitions in partitions.chunks(PARTITIONS_MAX) {
+            let response = self.connection.receive::<ListOffsetsRequest>(version).await?;
+            let results = response.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|result| {
+                    let offset = Offset::new(result.offset);
+                    (topic.name.as_str(), result.partition_index, result.error_code, offset)
+                })
+            });
+            offsets.extend(self.in_order(partitions.iter(), results));
+        }
+        Ok(offsets)
+    }
+
+    fn offsets_request(&self, partitions: &[Led], at: OffsetAt) -> ListOffsetsRequest {
         let topics =
             partitions.chunk_by(|a, b| a.partition.topic == b.partition.topic).map(|all| {
+                let requested = all.iter().map(|led| {
+                    ListOffsetsPartition::default()
+                        .with_partition_index(led.partition.partition.get())
+                        .with_current_leader_epoch(self.current_epoch(led.leader_epoch))
+                        .with_timestamp(at.number())
+                });
                 ListOffsetsTopic::default()
                     .with_name(topic_name(all[0].partition.topic.as_str()))
-                    .with_partitions(all.iter().map(requested).collect())
+                    .with_partitions(requested.collect())
             });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_topics(topics.collect());
-        let response = self.connection.call(&request, LIST_OFFSETS_VERSION).await?;
-        let results = response.topics.iter().flat_map(|topic| {
-            let results = topic.partitions.iter();
-            results.map(|result| {
-                (
-                    topic.name.as_str(),
-                    result.partition_index,
-                    result.error_code,
-                    Offset::new(result.offset),
-                )
-            })
-        });
-        Ok(self.in_order(partitions.iter(), results))
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect())
     }
 
     /// For each partition and epoch, returns the largest epoch of the leader's log that is not
-    /// above it, and its end offset; `None` if the leader does not know the epoch.
+    /// above it, and its end offset; `None` if the leader does not know the epoch. Takes one round
+    /// trip.
     pub async fn epoch_ends(
         &mut self,
         partitions: &[(Led, LeaderEpoch)],
     ) -> PerPartition<Option<(LeaderEpoch, Offset)>> {
-        let requested = |(led, epoch): &(Led, LeaderEpoch)| {
-            OffsetForLeaderPartition::default()
-                .with_partition(led.partition.partition.get())
-                .with_current_leader_epoch(led.leader_epoch.get())
-                .with_leader_epoch(epoch.get())
-        };
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let version =
+            self.connection.negotiate_version::<OffsetForLeaderEpochRequest>(EPOCH_END_VERSION)?;
+        let requests = partitions.chunks(PARTITIONS_MAX).map(|all| self.epoch_ends_request(all));
+        let requests: Vec<_> = requests.collect();
+        self.connection.pipeline(requests, version).await?;
+        let mut ends = Vec::new();
+        for partitions in partitions.chunks(PARTITIONS_MAX) {
+            let response = self.connection.receive::<OffsetForLeaderEpochRequest>(version).await?;
+            let results = response.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|result| {
+                    let end =
+                        (LeaderEpoch::new(result.leader_epoch), Offset::new(result.end_offset));
+                    let is_known = result.leader_epoch >= 0 && result.end_offset >= 0;
+                    (
+                        topic.topic.as_str(),
+                        result.partition,
+                        result.error_code,
+                        is_known.then_some(end),
+                    )
+                })
+            });
+            ends.extend(self.in_order(partitions.iter().map(|(led, _)| led), results));
+        }
+        Ok(ends)
+    }
+
+    fn epoch_ends_request(&self, partitions: &[(Led, LeaderEpoch)]) -> OffsetForLeaderEpochRequest {
         let topics = partitions.chunk_by(|a, b| a.0.partition.topic == b.0.partition.topic);
         let topics = topics.map(|all| {
+            let requested = all.iter().map(|(led, epoch)| {
+                OffsetForLeaderPartition::default()
+                    .with_partition(led.partition.partition.get())
+                    .with_current_leader_epoch(self.current_epoch(led.leader_epoch))
+                    .with_leader_epoch(epoch.get())
+            });
             OffsetForLeaderTopic::default()
                 .with_topic(topic_name(all[0].0.partition.topic.as_str()))
-                .with_partitions(all.iter().map(requested).collect())
+                .with_partitions(requested.collect())
         });
-        let request = OffsetForLeaderEpochRequest::default()
+        OffsetForLeaderEpochRequest::default()
             .with_replica_id((-1).into())
-            .with_topics(topics.collect());
-        let response = self.connection.call(&request, EPOCH_END_VERSION).await?;
-        let results = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|result| {
-                let end = (LeaderEpoch::new(result.leader_epoch), Offset::new(result.end_offset));
-                let is_known = result.leader_epoch >= 0 && result.end_offset >= 0;
-                (topic.topic.as_str(), result.partition, result.error_code, is_known.then_some(end))
-            })
-        });
-        Ok(self.in_order(partitions.iter().map(|(led, _)| led), results))
+            .with_topics(topics.collect())
     }
 
     /// Sends a command to the mirror of a Highwater broker, which may take `wait` to respond. Any

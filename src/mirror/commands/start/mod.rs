@@ -158,8 +158,9 @@ fn make_read_only(
     let starting = MirroredTopic::starting(source_id, context.wall());
     context.change_states(topics.iter().cloned(), |name, state| {
         previous.insert(name.clone(), state.clone());
+        let source_topic_id = state.as_ref().and_then(|state| state.source_topic_id);
         let failed = state.filter(|state| state.state == MirrorState::Failed);
-        let state = failed.unwrap_or_else(|| starting.clone());
+        let state = failed.unwrap_or_else(|| MirroredTopic { source_topic_id, ..starting.clone() });
         Some(MirroredTopic {
             state: MirrorState::Failed,
             error: Some(UNFINISHED_START.to_owned()),
@@ -246,12 +247,14 @@ async fn resume(context: &Context, topics: &[Arc<Topic>], source_id: &str) -> Re
     }
     context.change_states(last_written.keys().cloned(), |name, failed| {
         info!(topic = %name, "mirroring the topic again");
+        let failed = failed?;
         // The source may have compacted anything that it got after the last local record.
         let caught_up_at = match last_written[name] {
-            Some(time) => time.max(Timestamp::new(0)).min(failed?.caught_up_at),
+            Some(time) => time.max(Timestamp::new(0)).min(failed.caught_up_at),
             None => starting.caught_up_at,
         };
-        Some(MirroredTopic { caught_up_at, ..starting.clone() })
+        let source_topic_id = failed.source_topic_id;
+        Some(MirroredTopic { caught_up_at, source_topic_id, ..starting.clone() })
     })?;
     Ok(())
 }

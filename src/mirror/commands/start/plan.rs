@@ -1,18 +1,17 @@
 //! Which records `mirror start` must remove. Changes nothing.
 
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_broker::mirror::{Destination, DestinationError, LocalLog};
-use highwater_config::Delivery;
-use highwater_kafka_client::mirroring::Led;
-use highwater_kafka_client::{Client, OffsetAt, Route};
-use highwater_metadata::{ConfigResource, Topic};
+use highwater_kafka_client::{Client, ClientError, OffsetAt, Route};
+use highwater_metadata::Topic;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
-use super::compare::Comparison;
+use super::compare::{Compared, Comparison, compare_all};
 use super::names_of;
 use crate::commands::Refusal;
-use crate::commands::promote::first_own_epoch;
+use crate::context::Context;
 use crate::problem::Problem;
 use crate::refresh::{Listed, Refresher, is_copy_of};
 use crate::status::indexes;
@@ -43,13 +42,6 @@ pub(super) struct Truncation {
     pub(super) cause: String,
 }
 
-#[derive(Default)]
-struct Compared {
-    /// See [`Truncation::common`].
-    common: Offset,
-    ends_inside_batch: bool,
-}
-
 /// Adds to `refusal` what stands in the way.
 pub(super) async fn plan(
     refresher: &mut Refresher<'_>,
@@ -59,16 +51,12 @@ pub(super) async fn plan(
 ) -> Result<Vec<Plan>, Problem> {
     let context = refresher.context;
     let names = names_of(topics);
-    let starts = refresher.list_offsets(&names, OffsetAt::Earliest).await?;
-    let ends = refresher.list_offsets(&names, OffsetAt::Latest).await?;
+    let starts = refresher.source.list_offsets(&names, OffsetAt::Earliest).await?;
+    let ends = refresher.source.list_offsets(&names, OffsetAt::Latest).await?;
+    let mut compared = compare(refresher, topics, [&starts, &ends]).await?;
     let mut plans = Vec::new();
     for topic in topics {
-        let is_replaced = context
-            .status
-            .borrow()
-            .topics
-            .get(&topic.name)
-            .is_none_or(|source| !is_copy_of(topic, source.id, source.partitions.len()));
+        let is_replaced = is_replaced(context, topic);
         let state = context.destination.image().mirror_state(&topic.name);
         let keeps_nothing =
             is_replaced || state.is_some_and(|state| state.caught_up_at == Timestamp::NONE);
@@ -81,14 +69,11 @@ pub(super) async fn plan(
                 .log(topic.id, index)
                 .map_err(|error| Problem::from(error).during(&name))?;
             let local = log.offsets();
-            if local.end == Offset::ZERO {
-                continue;
-            }
-            let Compared { common, ends_inside_batch } = match is_replaced {
-                true => Compared::default(),
-                false => compare(refresher, &name, &log, [&starts, &ends])
-                    .await
-                    .map_err(|problem| problem.during(&name))?,
+            let Compared { common, ends_inside_batch } = match compared.remove(&name) {
+                _ if local.end == Offset::ZERO => continue,
+                Some(compared) => compared,
+                // It is replaced, or has got its first records meanwhile.
+                None => Compared::default(),
             };
             has_diverged |= common < local.end;
             let source_start = starts.get(&name).cloned().and_then(Result::ok).unwrap_or_default();
@@ -167,50 +152,50 @@ fn is_compacted_for(
     Ok(compacted_to > offset || (has_gaps && is_spanned()))
 }
 
+fn is_replaced(context: &Context, topic: &Topic) -> bool {
+    let image = context.destination.image();
+    let status = context.status.borrow();
+    let source = status.topics.get(&topic.name);
+    source.is_none_or(|source| !is_copy_of(&image, topic, source.id, source.partitions.len()))
+}
+
+/// Compares the logs that have had records, except those of topics that are replaced.
 async fn compare(
     refresher: &mut Refresher<'_>,
-    name: &TopicPartition,
-    log: &LocalLog,
+    topics: &[Arc<Topic>],
     [starts, ends]: [&Listed; 2],
-) -> Result<Compared, Problem> {
+) -> Result<HashMap<TopicPartition, Compared>, Problem> {
     let context = refresher.context;
-    let overrides =
-        context.destination.image().overrides(&ConfigResource::Topic(name.topic.clone()));
-    let (leader, comparison) = {
-        let status = context.status.borrow();
-        let partition =
-            status.partition(name).expect("the source has at least the local partitions");
-        let comparison = Comparison {
-            led: Led { partition: name.clone(), leader_epoch: partition.leader_epoch },
-            source_id: status.topics[&name.topic].id,
-            source: starts[name].clone()?..ends[name].clone()?,
-            log,
-            is_delayed: Delivery::of(&overrides).delay_ms() > 0,
+    let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+    for topic in topics.iter().filter(|topic| !is_replaced(context, topic)) {
+        for index in indexes(topic.partitions.len()) {
+            let name = TopicPartition { topic: topic.name.clone(), partition: index };
+            let log = context.destination.log(topic.id, index);
+            let log = log.map_err(|error| Problem::from(error).during(&name))?;
+            if log.offsets().end == Offset::ZERO {
+                continue;
+            }
+            let start = starts[&name].clone().map_err(|problem| problem.during(&name))?;
+            let end = ends[&name].clone().map_err(|problem| problem.during(&name))?;
+            let comparison = Comparison::new(context, name, log, start..end);
+            by_leader.entry(comparison.leader).or_default().push(comparison);
+        }
+        // Opening a log blocks, and `describe` and the other topics share the thread.
+        tokio::task::yield_now().await;
+    }
+    let mut compared = HashMap::new();
+    for (leader, mut comparisons) in by_leader {
+        // After a failure, the connection may be in the middle of a response.
+        let mut problem = None;
+        let mut request = async |client: &mut Client| {
+            compare_all(client, &mut comparisons).await.map_err(|failure| {
+                problem = Some(failure);
+                ClientError::Closed { address: String::new() }
+            })
         };
-        (partition.leader, comparison)
-    };
-    // After a failure, the connection may be in the middle of a response.
-    let mut problem = None;
-    let mut request = async |client: &mut Client| {
-        let compared = async {
-            let common = comparison.common_end(client).await?;
-            Ok(Compared { common, ends_inside_batch: comparison.ends_inside_batch(client).await? })
-        };
-        compared.await.map_err(|failure: Problem| {
-            problem = Some(failure);
-            highwater_kafka_client::ClientError::Closed { address: String::new() }
-        })
-    };
-    let compared = refresher.cluster().await?.once(Route::Broker(leader), &mut request).await;
-    let mut compared = compared.map_err(|error| problem.unwrap_or_else(|| error.into()))?;
-    let end = compared.common;
-    let is_promoted = log.epoch_at(end) >= Some(first_own_epoch(comparison.led.leader_epoch));
-    // The source may commit what the promotion has aborted, so readers must go back to it.
-    if end < log.offsets().end
-        && is_promoted
-        && let Some(first) = log.first_aborted_from(end)?
-    {
-        compared.common = first.max(comparison.source.start).min(end);
+        let cluster = refresher.source.cluster().await?;
+        let outcome = cluster.once(Route::Broker(leader), &mut request).await;
+        compared.extend(outcome.map_err(|error| problem.unwrap_or_else(|| error.into()))?);
     }
     Ok(compared)
 }
