@@ -23,6 +23,7 @@ mod setting;
 pub mod table;
 #[cfg(test)]
 mod tests;
+mod text;
 
 pub use describe::describe_client_metrics;
 pub use effective::authorizer::{ALLOW_UNENFORCED_ACLS, STANDARD_AUTHORIZER};
@@ -51,15 +52,18 @@ pub use effective::{gateway, schema_registry, share, streams};
 pub use findings::{Note, Problem};
 pub use layers::{Origin, StaticValue, StaticValues};
 pub use listener_keys::ListenerKey;
-pub use load::client_properties::{jaas_file_of, resolve_client_placeholders};
+pub use load::client_properties::{
+    jaas_file_of, merge_client_synonyms, resolve_client_placeholders,
+};
 pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
 pub use load::{LoadError, Loaded, load, load_with_host_name};
 pub use overrides::broker::{validate_effective_settings, validate_tls_changes};
-pub use properties::encoding::{EncodingError, decode_text, read_text_file};
-pub use properties::wide_encoding::{WIDE_ENCODINGS, WideEncoding};
 pub use setting::trim_value;
 pub use setting::units::{parse_bytes, parse_millis, without_unit};
 pub use setting::value::Value;
+pub use text::{
+    EncodingError, UNDECODED, decode_commented_text, decode_text, decode_text_lossy, read_text_file,
+};
 
 pub use self::{
     describe::{
@@ -80,7 +84,7 @@ pub use self::{
     },
     page::settings_page,
     properties::{
-        MalformedEscape, Property, parse as parse_properties,
+        InvalidProperty, Property, parse as parse_properties,
         parse_strict as parse_strict_properties, unescape_value,
     },
     setting::{

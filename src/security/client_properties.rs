@@ -5,12 +5,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use highwater_config::{FILE_BYTES_MAX, SecurityProtocol, decode_text, jaas_file_of};
 use highwater_env as env;
+use rustls_native_certs::load_certs_from_paths;
 
 use super::{InvalidSetting, Lookup, Secret};
 
 const PROTOCOL: &str = "security.protocol";
+const TRUST_STORE: &str = "ssl.truststore.location";
 
 /// The properties that are read, apart from [`SYNONYMS`] and [`PEM_FILES`].
 const NAMES: &[&str] = &[
@@ -41,8 +45,13 @@ const NAMES: &[&str] = &[
 ];
 
 /// librdkafka's name and Java's.
-const SYNONYMS: [(&str, &str); 2] =
-    [("sasl.mechanisms", "sasl.mechanism"), ("ssl.ca.location", "ssl.truststore.location")];
+const SYNONYMS: [(&str, &str); 5] = [
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("ssl.ca.location", TRUST_STORE),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+];
 
 /// librdkafka's name for a file, and Java's for its content.
 const PEM_FILES: [(&str, &str); 2] = [
@@ -133,6 +142,26 @@ impl ClientProperties {
             let label = self.entries[location].label;
             self.entries.insert(inline, Entry { value, label });
         }
+        self.read_trust_directory()
+    }
+
+    /// As in librdkafka, the authorities may be the PEM files in a directory.
+    fn read_trust_directory(&mut self) -> Result<(), InvalidSetting> {
+        let Some(path) = self.text(TRUST_STORE).filter(|path| Path::new(path).is_dir()) else {
+            return Ok(());
+        };
+        let mut pem = String::new();
+        for certificate in load_certs_from_paths(None, Some(Path::new(&path))).certs {
+            let body = STANDARD.encode(certificate);
+            pem.extend(["-----BEGIN CERTIFICATE-----\n", &body, "\n-----END CERTIFICATE-----\n"]);
+        }
+        if pem.is_empty() {
+            let reason = format!("the directory {} has no PEM certificates", path.escape_debug());
+            return Err(self.invalid(TRUST_STORE, reason));
+        }
+        let label = self.entries[TRUST_STORE].label;
+        self.remove(&[TRUST_STORE]);
+        self.set("ssl.truststore.certificates", pem, label);
         Ok(())
     }
 }

@@ -1,18 +1,19 @@
 //! Parses offsets in the CSV format of `kafka-consumer-groups.sh`: `topic,partition,offset`,
 //! optionally with the group as the first column.
 //!
-//! Files saved by a spreadsheet or an editor are accepted too: other encodings and line endings,
-//! semicolons or tabs, a header row, empty rows and columns, and `#` comments.
+//! Files saved by a spreadsheet or an editor are accepted too: semicolons or tabs, a header row,
+//! empty rows and columns, and `#` comments.
 
 use std::collections::HashSet;
 use std::str::FromStr;
 
+use csv::{Reader, ReaderBuilder, StringRecord, Trim};
+use highwater_config::{EncodingError, UNDECODED, decode_text_lossy};
 use highwater_types::PartitionIndex;
 
-use crate::line_reader::{LineReader, Mode};
 use crate::output::table::printable;
 
-const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 const EXPECTED: &str = "expected topic,partition,offset";
 
@@ -33,50 +34,43 @@ struct Columns {
     entry: [usize; 3],
 }
 
-/// Decodes a file into text with LF line endings.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
-    let mut reader = LineReader::new(Mode::Text);
-    let mut text = String::new();
-    for piece in [bytes, &[]] {
-        reader.feed(piece).map_err(|error| error.to_string())?;
-        for (number, line) in reader.lines() {
-            let invalid = |_| format!("line {number} is not UTF-8: save the file as UTF-8");
-            text.push_str(str::from_utf8(line).map_err(invalid)?);
-            text.push('\n');
-        }
-    }
-    Ok(text)
-}
-
 /// Parses the rows for `group`, or all rows if the file has no group column. An error names the
 /// invalid line.
-pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
+pub(super) fn read(bytes: &[u8], group: &str) -> Result<Vec<Entry>, String> {
+    let text = without_comments(&decode_text_lossy(bytes), group);
+    let mut reader = reader(&text, delimiter_of(&text));
+    let mut record = StringRecord::new();
     let mut entries = Vec::new();
     let mut seen = HashSet::new();
     let mut columns = None;
-    let mut has_header = false;
-    for (index, line) in text.lines().enumerate() {
-        let at = |what: &str| format!("line {}: {}", index + 1, printable(what));
-        let is_comment = line.trim_start().starts_with('#') && !line.starts_with(group);
-        if is_comment || index == 0 && line.starts_with("sep=") && line.len() == "sep=;".len() {
-            continue;
+    let mut header: Option<Columns> = None;
+    while reader.read_record(&mut record).map_err(|error| error.to_string())? {
+        // The record's own position is before the blank lines that precede it.
+        let line = reader.position().line() as usize - 1;
+        let at = |what: &str| format!("line {line}: {}", printable(what));
+        let mut fields: Vec<&str> = record.iter().collect();
+        let width = header.map_or(3, |header| header.count);
+        while fields.len() > width && fields.last().is_some_and(|field| field.is_empty()) {
+            fields.pop();
         }
-        let mut fields = fields(line).ok_or_else(|| at("unclosed quote"))?;
-        if fields.is_empty() {
+        if fields.iter().all(|field| field.is_empty()) {
             continue;
         }
         if let Some(named) = Columns::from_header(&fields) {
-            columns = Some(named);
-            has_header = true;
+            header = Some(named);
+            columns = header;
             continue;
         }
-        if !has_header && fields.len() > 3 {
+        if header.is_none() && fields.len() > 3 {
             fields.retain(|field| !field.is_empty());
         }
         // All rows must have the same layout, so that `t,0,1,000` is not mistaken for a row of
         // another group.
         columns = columns.or_else(|| Columns::from_count(fields.len()));
         let columns = columns.filter(|columns| columns.count == fields.len());
+        if has_undecoded(&fields, columns) {
+            return Err(EncodingError { line }.to_string());
+        }
         let columns = columns.ok_or_else(|| at(EXPECTED))?;
         let entry = columns.entry(&fields).map_err(|what| at(&what))?;
         if columns.group.is_some_and(|column| fields[column] != group) {
@@ -99,14 +93,14 @@ impl Columns {
         }
     }
 
-    fn from_header(fields: &[String]) -> Option<Self> {
+    fn from_header(fields: &[&str]) -> Option<Self> {
         let column = |name: &str| fields.iter().position(|field| field.eq_ignore_ascii_case(name));
         let entry = [column("topic")?, column("partition")?, column("offset")?];
         Some(Self { count: fields.len(), group: column("group"), entry })
     }
 
-    fn entry(self, fields: &[String]) -> Result<Entry, String> {
-        let [topic, partition, offset] = self.entry.map(|column| fields[column].as_str());
+    fn entry(self, fields: &[&str]) -> Result<Entry, String> {
+        let [topic, partition, offset] = self.entry.map(|column| fields[column]);
         let partition = PartitionIndex::new(number("partition", partition)?);
         Ok(Entry { topic: topic.to_owned(), partition, offset: number("offset", offset)? })
     }
@@ -120,45 +114,43 @@ fn number<T: FromStr>(column: &str, text: &str) -> Result<T, String> {
     number.ok_or_else(|| format!("'{text:.40}' is not a valid {column}; write plain digits"))
 }
 
-/// Splits a line into trimmed fields, without leading or trailing empty columns. Returns `None` for
-/// an unclosed quote.
-fn fields(line: &str) -> Option<Vec<String>> {
-    let mut split = Vec::new();
-    for delimiter in DELIMITERS {
-        split = split_at(line, delimiter)?;
-        if split.len() >= 3 {
-            break;
+/// Leaves comments and Excel's `sep=;` as empty lines, so that the others keep their numbers.
+fn without_comments(text: &str, group: &str) -> String {
+    let mut kept = String::with_capacity(text.len());
+    for (index, line) in text.lines().enumerate() {
+        // Concatenated files have a byte order mark at the start of each.
+        let line = line.trim_start_matches('\u{feff}');
+        let is_comment = line.trim_start().starts_with('#') && !line.starts_with(group);
+        let is_hint = index == 0 && line.starts_with("sep=") && line.len() == "sep=;".len();
+        if !is_comment && !is_hint {
+            kept.push_str(line);
         }
+        kept.push('\n');
     }
-    let mut fields: Vec<String> = split.iter().map(|field| field.trim().to_owned()).collect();
-    let Some(first) = fields.iter().position(|field| !field.is_empty()) else {
-        return Some(Vec::new());
-    };
-    fields.drain(..first);
-    while fields.len() > 3 && fields.last().is_some_and(String::is_empty) {
-        fields.pop();
-    }
-    Some(fields)
+    kept
 }
 
-/// A double-quoted field may contain the delimiter, and doubled quotes.
-fn split_at(line: &str, delimiter: char) -> Option<Vec<String>> {
-    let mut fields = vec![String::new()];
-    let mut quoted = false;
-    let mut characters = line.chars().peekable();
-    while let Some(character) = characters.next() {
-        let field = fields.last_mut()?;
-        match character {
-            '"' if quoted && characters.peek() == Some(&'"') => {
-                characters.next();
-                field.push('"');
-            }
-            '"' => quoted = !quoted,
-            _ if character == delimiter && !quoted => fields.push(String::new()),
-            other => field.push(other),
-        }
-    }
-    (!quoted).then_some(fields)
+fn reader(text: &str, delimiter: u8) -> Reader<&[u8]> {
+    let mut builder = ReaderBuilder::new();
+    builder.delimiter(delimiter).has_headers(false).flexible(true).trim(Trim::All);
+    builder.from_reader(text.as_bytes())
+}
+
+/// The first one that gives the first row enough columns.
+fn delimiter_of(text: &str) -> u8 {
+    let fitting = DELIMITERS.into_iter().find(|delimiter| {
+        let first = reader(text.trim_start(), *delimiter).into_records().next();
+        matches!(first, Some(Ok(row)) if row.len() >= 3)
+    });
+    fitting.unwrap_or(b',')
+}
+
+/// A column that is not used may hold any bytes.
+fn has_undecoded(fields: &[&str], columns: Option<Columns>) -> bool {
+    let Some(Columns { group, entry, .. }) = columns else {
+        return fields.iter().any(|field| field.contains(UNDECODED));
+    };
+    entry.into_iter().chain(group).any(|column| fields[column].contains(UNDECODED))
 }
 
 #[cfg(test)]
@@ -172,12 +164,12 @@ mod tests {
     #[test]
     fn both_kafka_csv_layouts_are_parsed() {
         let plain = "t,0,5\n\nu,12,0\r\n";
-        assert_eq!(read(plain, "g"), Ok(vec![entry("t", 0, 5), entry("u", 12, 0)]));
+        assert_eq!(read(plain.as_bytes(), "g"), Ok(vec![entry("t", 0, 5), entry("u", 12, 0)]));
         let with_groups = "g,t,0,5\nother,t,0,6\n\"g\",\"t\",1,7\n";
-        assert_eq!(read(with_groups, "g"), Ok(vec![entry("t", 0, 5), entry("t", 1, 7)]));
+        assert_eq!(read(with_groups.as_bytes(), "g"), Ok(vec![entry("t", 0, 5), entry("t", 1, 7)]));
         let strange_group = "\"a,\"\"b\"\"\",t,0,5\n";
-        assert_eq!(read(strange_group, "a,\"b\""), Ok(vec![entry("t", 0, 5)]));
-        assert_eq!(read("", "g"), Ok(Vec::new()));
+        assert_eq!(read(strange_group.as_bytes(), "a,\"b\""), Ok(vec![entry("t", 0, 5)]));
+        assert_eq!(read(b"", "g"), Ok(Vec::new()));
     }
 
     #[test]
@@ -188,10 +180,11 @@ mod tests {
             b"\xef\xbb\xbft,0,5\ru,1,7\r",
             b"t,,0.0,5.0\nu,,1.0,7.0\n",
             b"sep=;\nt;0;5\n;;\nu;1;7\n",
-            b"# before the release\n t , 0 , 5 ,,\n,u,1,7",
+            b"# before the r\xe9lease, \"b\n t , 0 , 5 ,,\n,u,1,7",
+            b"Id,Topic,Partition,Offset,Note\n,t,0,5,\n2,u,1,7,caf\xe9\n",
             b"Offset,Topic,Partition,Group\n5,t,0,g\n6,t,0,other\n7,u,1,g\n",
         ] {
-            let entries = decode(bytes).and_then(|text| read(&text, "g"));
+            let entries = read(bytes, "g");
             assert_eq!(entries, Ok(vec![entry("t", 0, 5), entry("u", 1, 7)]), "{bytes:?}");
         }
     }
@@ -205,7 +198,7 @@ mod tests {
         for _ in 0..10_000 {
             let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
             let text: String = (0..random.next_u64() % 12).map(piece).collect();
-            match read(&text, "g") {
+            match read(text.as_bytes(), "g") {
                 Ok(entries) => assert!(entries.len() <= text.lines().count()),
                 Err(error) => assert!(error.starts_with("line "), "{text:?}"),
             }
@@ -228,9 +221,11 @@ mod tests {
             ("t,0,-5\n", "line 1: '-5' is not a valid offset; write plain digits"),
             ("t;0;1.000\n", "line 1: '1.000' is not a valid offset; write plain digits"),
             ("t,0,1\nt,0,2\n", "line 2: t-0 appears twice"),
-            ("\"t,0,1\n", "line 1: unclosed quote"),
+            ("\"t,0,1\n", "line 1: expected topic,partition,offset"),
+            ("\n# a\n\nt,0\n\n", "line 4: expected topic,partition,offset"),
+            ("t,0,1\nt\0,1,1\n", "line 2 is not UTF-8; save the file as UTF-8"),
         ] {
-            assert_eq!(read(text, "g"), Err(error.to_owned()), "{text}");
+            assert_eq!(read(text.as_bytes(), "g"), Err(error.to_owned()), "{text}");
         }
     }
 }

@@ -1,15 +1,19 @@
-//! Splits streaming input into lines, whatever its encoding and line endings.
+//! Splits streaming input into lines.
 //!
-//! A line ends with LF, CRLF or CR, as in Kafka's console producer. UTF-16 and UTF-32 are converted
-//! to UTF-8 (`encoding`), and byte order marks are dropped. All other bytes pass through unchanged.
+//! A line ends with LF, CRLF or CR, as in Kafka's console producer. UTF-16 with a byte order mark
+//! is converted to UTF-8, and byte order marks are dropped. All other bytes pass through unchanged.
 
-mod encoding;
 #[cfg(test)]
 mod tests;
 
+use std::io::{self, BufRead, BufReader};
 use std::ops::Range;
 
-use self::encoding::Decoder;
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use highwater_config::UNDECODED;
+
+/// The size of the input buffer.
+pub(super) const INPUT_BYTES: usize = 512 * 1024;
 
 /// Kafka's default `socket.request.max.bytes`.
 const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
@@ -24,6 +28,8 @@ const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Text,
+    /// Text that has been converted from UTF-16.
+    Converted,
     /// Only LF ends a line, and every other byte is kept.
     Raw,
 }
@@ -31,8 +37,8 @@ pub(super) enum Mode {
 /// Why the rest of the input cannot be read. The lines before the error are valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TextError {
-    #[error("line {line} is not valid {encoding}, the detected encoding of the input")]
-    Encoding { line: u64, encoding: &'static str },
+    #[error("line {line} is not valid UTF-16, which the byte order mark of the input names")]
+    Encoding { line: u64 },
     #[error("line {line} is longer than {LINE_BYTES_MAX} bytes")]
     TooLong { line: u64 },
 }
@@ -40,7 +46,6 @@ pub(super) enum TextError {
 #[derive(Debug)]
 pub(super) struct LineReader {
     mode: Mode,
-    decoder: Decoder,
     /// The lines completed by the last `feed`, followed by the incomplete line, without line
     /// endings.
     bytes: Vec<u8>,
@@ -50,17 +55,24 @@ pub(super) struct LineReader {
     carriage_returns: u64,
 }
 
+/// Returns text in the form that a [`LineReader`] takes. Waits for its first bytes.
+pub(super) fn decode<'a>(
+    mut input: impl BufRead + 'a,
+) -> io::Result<(Box<dyn BufRead + 'a>, Mode)> {
+    // The decoder waits for three bytes, which would hold back a short line that is typed.
+    match input.fill_buf()? {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {}
+        // A terminal reports its end only once.
+        [] => return Ok((Box::new(io::empty()), Mode::Text)),
+        _ => return Ok((Box::new(input), Mode::Text)),
+    }
+    let decoder = DecodeReaderBytesBuilder::new().build_with_buffer(input, vec![0; INPUT_BYTES])?;
+    Ok((Box::new(BufReader::with_capacity(INPUT_BYTES, decoder)), Mode::Converted))
+}
+
 impl LineReader {
     pub fn new(mode: Mode) -> Self {
-        let decoder = Decoder::default();
-        Self {
-            mode,
-            decoder,
-            bytes: Vec::new(),
-            lines: Vec::new(),
-            lines_before: 0,
-            carriage_returns: 0,
-        }
+        Self { mode, bytes: Vec::new(), lines: Vec::new(), lines_before: 0, carriage_returns: 0 }
     }
 
     /// Processes the next bytes and discards the lines of the previous call. Empty input marks the
@@ -69,34 +81,22 @@ impl LineReader {
         self.bytes.drain(..self.line_start());
         self.lines_before += self.lines.len() as u64;
         self.lines.clear();
-        let invalid = match self.mode {
-            Mode::Raw => {
-                self.split(input);
-                None
-            }
-            Mode::Text => {
-                let (decoded, invalid) = self.decoder.decode(input);
-                self.split(&decoded);
-                invalid
-            }
-        };
-        let line = self.lines_before + self.lines.len() as u64 + 1;
-        if let Some(encoding) = invalid {
-            return Err(TextError::Encoding { line, encoding });
-        }
+        self.split(input);
         let rest = &self.bytes[self.line_start()..];
         if rest.len() > LINE_BYTES_MAX {
-            return Err(TextError::TooLong { line });
-        }
-        if input.is_empty()
-            && let Some(encoding) = self.decoder.misread(rest)
-        {
-            return Err(TextError::Encoding { line, encoding });
+            return Err(TextError::TooLong { line: self.next_line() });
         }
         if input.is_empty() && (self.carriage_returns > 1 || !self.strip_bom(rest).is_empty()) {
             self.end_line();
         }
-        Ok(())
+        if self.mode != Mode::Converted {
+            return Ok(());
+        }
+        let undecoded =
+            self.lines().position(|(_, line)| String::from_utf8_lossy(line).contains(UNDECODED));
+        let Some(index) = undecoded else { return Ok(()) };
+        self.lines.truncate(index);
+        Err(TextError::Encoding { line: self.next_line() })
     }
 
     /// The lines completed by the last `feed`, with their line numbers.
@@ -105,13 +105,12 @@ impl LineReader {
         (self.lines_before + 1..).zip(lines)
     }
 
-    /// The source encoding, if the input is being converted.
-    pub fn encoding(&self) -> Option<&'static str> {
-        self.decoder.name()
+    fn next_line(&self) -> u64 {
+        self.lines_before + self.lines.len() as u64 + 1
     }
 
     fn split(&mut self, input: &[u8]) {
-        let is_text = self.mode == Mode::Text;
+        let is_text = self.mode != Mode::Raw;
         let is_end = |byte: &u8| *byte == b'\n' || is_text && *byte == b'\r';
         for piece in input.split_inclusive(is_end) {
             let end = piece.last().copied().filter(is_end);
@@ -141,6 +140,6 @@ impl LineReader {
 
     /// Concatenated files have a byte order mark at the start of each file.
     fn strip_bom<'a>(&self, line: &'a [u8]) -> &'a [u8] {
-        line.strip_prefix(UTF_8_BOM).filter(|_| self.mode == Mode::Text).unwrap_or(line)
+        if self.mode == Mode::Raw { line } else { line.strip_prefix(UTF_8_BOM).unwrap_or(line) }
     }
 }

@@ -1,3 +1,5 @@
+use std::io::Read;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -19,13 +21,20 @@ fn read(mode: Mode, input: &[u8], chunk: usize) -> (Vec<Vec<u8>>, Option<TextErr
     (lines, None)
 }
 
-fn encodings(text: &str) -> [Vec<u8>; 5] {
+fn read_text(input: &[u8], chunk: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
+    let (mut decoded, mode) = decode(input).unwrap();
+    let mut bytes = Vec::new();
+    decoded.read_to_end(&mut bytes).unwrap();
+    read(mode, &bytes, chunk)
+}
+
+fn encodings(text: &str) -> [Vec<u8>; 4] {
+    let marked = format!("\u{feff}{text}");
     [
         text.as_bytes().to_vec(),
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
-        text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
+        marked.as_bytes().to_vec(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ]
 }
 
@@ -34,20 +43,14 @@ fn every_line_end_and_encoding_gives_the_same_lines() {
     let lines = ["a:1", "", "ключ:鍵 😀", "b:NULL"];
     let expected = (lines.map(|line| line.as_bytes().to_vec()).to_vec(), None);
     for end in ["\n", "\r\n", "\r", "\r\r\n"] {
-        for (mark, last) in [("", end), ("", ""), ("\u{feff}", end), ("\u{feff}", "")] {
-            for input in encodings(&format!("{mark}{}{last}", lines.join(end))) {
+        for last in [end, ""] {
+            for input in encodings(&format!("{}{last}", lines.join(end))) {
                 for chunk in [1, 2, 3, 7, 1000] {
-                    assert_eq!(read(Mode::Text, &input, chunk), expected, "{input:?} by {chunk}");
+                    assert_eq!(read_text(&input, chunk), expected, "{input:?} by {chunk}");
                 }
             }
         }
     }
-}
-
-#[test]
-fn input_that_begins_with_a_line_of_ascii_is_not_taken_for_utf_16() {
-    let (lines, _) = read(Mode::Text, b"ab\n\xff\xfea\0\r\0\n\0b\0\r\0\n\0", 100);
-    assert_eq!(lines[0], b"ab");
 }
 
 #[test]
@@ -60,16 +63,16 @@ fn typed_line_is_returned_immediately() {
 #[test]
 fn other_bytes_pass_unchanged() {
     for line in [&b"caf\xe9"[..], b"a\0b", b"\0\0\0\x01\x02", b"\xff\x01"] {
-        assert_eq!(read(Mode::Text, &[line, b"\n"].concat(), 100), (vec![line.to_vec()], None));
+        assert_eq!(read_text(&[line, b"\n"].concat(), 100), (vec![line.to_vec()], None));
     }
 }
 
 #[test]
 fn invalid_utf_16_ends_the_input_after_the_valid_lines() {
-    for end in [&b"b"[..], b"\x00\xd8", b"\x00\xdcb\0", b"\x00\xd8b\0", b"plain\nlines\n"] {
-        let error = TextError::Encoding { line: 2, encoding: "UTF-16LE" };
+    for end in [&b"b"[..], b"\x00\xd8", b"\x00\xdcb\0", b"\x00\xd8b\0", b"b\0\0\0"] {
+        let error = TextError::Encoding { line: 2 };
         let input = [b"\xff\xfea\0\n\0", end].concat();
-        assert_eq!(read(Mode::Text, &input, 3), (vec![b"a".to_vec()], Some(error)));
+        assert_eq!(read_text(&input, 3), (vec![b"a".to_vec()], Some(error)));
     }
 }
 
@@ -101,7 +104,7 @@ proptest! {
 
     #[test]
     fn text_lines_hold_no_line_end(input in tricky_bytes(), chunk in 1..9_usize) {
-        let (lines, _) = read(Mode::Text, &input, chunk);
+        let (lines, _) = read_text(&input, chunk);
         prop_assert!(lines.len() <= input.len());
         prop_assert!(!lines.concat().iter().any(|byte| matches!(byte, b'\n' | b'\r')));
     }

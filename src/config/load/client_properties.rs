@@ -10,6 +10,28 @@ use crate::layers::Origin;
 
 const PROVIDERS: &str = "config.providers";
 
+/// The names that librdkafka and Confluent's tools use, each with the name that is looked up.
+const SYNONYMS: [(&str, &str); 6] = [
+    ("metadata.broker.list", "bootstrap.servers"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("schema.registry.basic.auth.credentials.source", "basic.auth.credentials.source"),
+    ("schema.registry.basic.auth.user.info", "basic.auth.user.info"),
+    ("schema.registry.bearer.auth.credentials.source", "bearer.auth.credentials.source"),
+    ("schema.registry.bearer.auth.token", "bearer.auth.token"),
+];
+
+/// Gives each property that has two names its usual one. Fails if both are set and disagree.
+pub fn merge_client_synonyms(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
+    for (synonym, name) in SYNONYMS {
+        let Some(value) = properties.remove(synonym) else { continue };
+        if properties.get(name).is_some_and(|other| other.trim() != value.trim()) {
+            return Err(format!("{synonym} and {name} are one property, but disagree; remove one"));
+        }
+        properties.insert(name.to_owned(), value);
+    }
+    Ok(())
+}
+
 /// Replaces the `${provider:...}` placeholders in `properties`, and removes the settings of the
 /// providers. As in Kafka, values are literal if there is no provider.
 pub fn resolve_client_placeholders(

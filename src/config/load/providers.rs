@@ -154,8 +154,8 @@ impl<'a> Providers<'a> {
         if placeholder.key.contains('/') {
             return Err("the key must be the name of a file in the directory".to_owned());
         }
-        let text = crate::properties::encoding::decode(self.read(directory.join(placeholder.key))?);
-        text.map(|decoded| decoded.text).map_err(|error| error.to_string())
+        let text = crate::decode_text(self.read(directory.join(placeholder.key))?);
+        text.map_err(|error| error.to_string())
     }
 
     /// Checks the canonical path, so that neither `..` nor a symlink can escape `allowed.paths`.

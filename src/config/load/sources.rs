@@ -13,8 +13,8 @@ use crate::effective::unsupported::{host_of, is_loopback};
 use crate::findings::{Findings, Note};
 use crate::layers::Origin;
 use crate::properties;
-use crate::properties::Entry;
-use crate::properties::encoding;
+use crate::properties::{Entry, InvalidProperty};
+use crate::text::EncodingError;
 
 /// The size limit for a properties file and for a file read by a config provider.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -63,7 +63,7 @@ pub struct Sources {
 pub struct PropertiesFile {
     /// The path, used in messages.
     pub path: PathBuf,
-    /// The raw contents; the encoding is detected.
+    /// The raw contents.
     pub bytes: Vec<u8>,
 }
 
@@ -166,21 +166,25 @@ impl Merge<'_> {
 
     fn file(&mut self, file: &PropertiesFile) {
         let origin = |line| Origin::File { path: file.path.clone(), line };
-        let decoded = match encoding::decode(&file.bytes) {
-            Ok(decoded) => decoded,
-            Err(error) => return self.findings.reject(origin(1), "encoding", error.to_string()),
-        };
-        for entry in properties::entries(&decoded.text) {
+        for entry in properties::entries(&file.bytes) {
             let entry = match entry {
                 Ok(entry) => entry,
                 Err((error, key)) => {
                     let key = key.unwrap_or_else(|| "properties".to_owned());
-                    let reason = "malformed \\uXXXX escape; a backslash in a value is written \\\\";
-                    return self.findings.reject(origin(error.line), &key, reason.to_owned());
+                    let (line, reason) = match error {
+                        InvalidProperty::MalformedEscape { line } => (
+                            line,
+                            "malformed \\uXXXX escape; a backslash in a value is written \\\\",
+                        ),
+                        InvalidProperty::Encoding(EncodingError { line }) => {
+                            (line, "the line is not UTF-8; save the file as UTF-8")
+                        }
+                    };
+                    return self.findings.reject(origin(line), &key, reason.to_owned());
                 }
             };
             let origin = origin(entry.property.line);
-            if let Some((subject, reason)) = detect_mistake(&entry, decoded.wide) {
+            if let Some((subject, reason)) = detect_mistake(&entry) {
                 return self.findings.reject(origin, subject, reason);
             }
             let key = entry.property.key;
@@ -252,11 +256,11 @@ impl Merge<'_> {
 }
 
 /// Detects an entry that is syntactically valid but cannot be what was intended.
-fn detect_mistake<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)> {
+fn detect_mistake(entry: &Entry) -> Option<(&str, String)> {
     let key = entry.property.key.as_str();
-    if let Some(encoding) = wide.filter(|_| !key.is_ascii()) {
-        let reason = format!("the file is {encoding} but this line is not; save it all as UTF-8");
-        return Some(("encoding", reason));
+    if !key.is_ascii() {
+        let reason = "the key is not ASCII; if the file mixes encodings, save it all as UTF-8";
+        return Some(("properties", reason.to_owned()));
     }
     if entry.has_broken_continuation {
         let reason = "white space follows the last backslash, so the value does not continue on \

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::{MalformedEscape, Property, parse_properties};
+use crate::{EncodingError, InvalidProperty, Property, parse_properties};
 
 type Read = (&'static str, &'static [(&'static str, &'static str)]);
 
@@ -74,18 +74,38 @@ fn entries_record_their_first_line() {
 #[test]
 fn malformed_escapes_are_refused_with_their_line() {
     for text in ["x=1\na=\\u12", "x=1\na=\\uxyzw", "x=1\n\\u00=1"] {
-        assert_eq!(parse_properties(text.as_bytes()), Err(MalformedEscape { line: 2 }), "{text:?}");
+        assert_eq!(
+            parse_properties(text.as_bytes()),
+            Err(InvalidProperty::MalformedEscape { line: 2 }),
+            "{text:?}"
+        );
     }
 }
 
 #[test]
-fn bytes_that_are_not_utf_8_are_latin_1_as_for_java() {
-    let entries = parse_properties(b"rack=caf\xe9").unwrap();
+fn bytes_that_are_not_utf_8_are_refused_outside_comments() {
+    let entries = parse_properties(b"# caf\xe9\nrack=caf\xc3\xa9").unwrap();
     assert_eq!(
         entries,
-        [Property { key: "rack".to_owned(), value: "caf\u{e9}".to_owned(), line: 1 }]
+        [Property { key: "rack".to_owned(), value: "caf\u{e9}".to_owned(), line: 2 }]
     );
-    assert_eq!(parse_properties("rack=caf\u{e9}".as_bytes()).unwrap(), entries);
+    for file in [&b"a=1\nrack=caf\xe9"[..], b"a=1\ncaf\xe9=1", b"a=1\nb\0=\x001\0"] {
+        let error = InvalidProperty::Encoding(EncodingError { line: 2 });
+        assert_eq!(parse_properties(file), Err(error), "{file:?}");
+    }
+}
+
+#[test]
+fn a_login_of_librdkafka_keeps_backslashes_that_are_no_escapes() {
+    for (line, value) in [
+        (r"sasl.password=x7\Kq", r"x7\Kq"),
+        (r"sasl.password=a\$b\\c", r"a\$b\\c"),
+        (r"sasl.username=CORP\tom", r"CORP\tom"),
+        (r"sasl.username=CORP\ursula", r"CORP\ursula"),
+        (r"sasl.password=x7\\Kq\=\u00e9", "x7\\Kq=\u{e9}"),
+    ] {
+        assert_eq!(parse_properties(line.as_bytes()).unwrap()[0].value, value);
+    }
 }
 
 /// Escapes every special character, as `Properties.store` does.

@@ -128,13 +128,10 @@ fn empty_bitnami_variables_and_log4j_appenders_are_accepted() {
     );
 }
 
-fn wide_encodings(text: &str) -> [Vec<u8>; 4] {
-    [
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
-        text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
-    ]
+fn utf_16(text: &str) -> [Vec<u8>; 2] {
+    let marked = format!("\u{feff}{text}");
+    [u16::to_le_bytes, u16::to_be_bytes]
+        .map(|order| marked.encode_utf16().flat_map(order).collect())
 }
 
 #[test]
@@ -150,8 +147,7 @@ fn all_file_encodings_give_the_same_settings() {
         clean.replace("num", "\u{feff}num").replace('3', "3\u{200b}"),
     ];
     let mut files: Vec<Vec<u8>> = texts.iter().map(|text| text.clone().into_bytes()).collect();
-    files.extend(texts.iter().flat_map(|text| wide_encodings(text)));
-    files.push(clean.chars().map(|c| u8::try_from(c).unwrap()).collect());
+    files.extend(texts.iter().flat_map(|text| utf_16(text)));
     files.push([&b"\xef\xbb\xbf"[..], clean.as_bytes(), b"# gr\xf6\xdfe"].concat());
     for file in files {
         let loaded = from(Some(&file), &[]).unwrap();
@@ -163,13 +159,13 @@ fn all_file_encodings_give_the_same_settings() {
 
 #[test]
 fn a_file_that_mixes_encodings_is_refused_with_the_cause() {
-    let [marked, ..] = wide_encodings("\u{feff}num.partitions=3\r\n");
+    let [marked, ..] = utf_16("num.partitions=3\r\n");
     let even = &b"log.dirs=/ab\r\n"[..];
     let odd = &b"log.dirs=/ab\n"[..];
     let mixed = [[&marked[..], even], [&marked, odd], [even, &marked[2..]], [odd, &marked[2..]]];
     for file in mixed.map(|parts| parts.concat()) {
         let refused = from(Some(&file), &[]).unwrap_err().to_string();
-        assert!(refused.contains("encoding: ") && refused.contains("UTF-16"), "{refused}");
+        assert!(refused.starts_with("f line ") && refused.contains("as UTF-8"), "{refused}");
     }
     assert!(load_error("log.dirs=/a,\\ \n/b").contains("white space follows the last backslash"));
 }

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use highwater_config::{FILE_BYTES_MAX, decode_commented_text};
 use highwater_env::Random;
 
 use super::Mechanism;
@@ -203,8 +204,10 @@ impl Options {
         }
         let Some(path) = settings.jaas_file() else { return Ok(Self(None)) };
         let invalid = |reason: String| settings.invalid("KAFKA_OPTS", reason);
-        let text = read_secret(Path::new(path)).map_err(invalid)?;
-        let sections = jaas::parse_file(&String::from_utf8_lossy(text.expose()));
+        let bytes = highwater_env::read_to_end(Path::new(path), FILE_BYTES_MAX);
+        let bytes = Secret::from(bytes.map_err(|e| invalid(format!("cannot read {path}: {e}")))?);
+        let text = decode_commented_text(bytes.expose());
+        let sections = jaas::parse_file(&text.map_err(|e| invalid(format!("{path}: {e}")))?);
         let sections = sections.map_err(|error| invalid(format!("{path}: {error}")))?;
         let section = sections.into_iter().find(|(name, _)| name == "KafkaClient");
         Ok(Self(section.and_then(|(_, entries)| entries.into_iter().next())))

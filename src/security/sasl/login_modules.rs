@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use highwater_config::{FILE_BYTES_MAX, read_text_file};
+use highwater_config::{FILE_BYTES_MAX, decode_commented_text};
+use highwater_env::read_regular_file;
 
 use super::jaas::{self, Entry};
 use super::plain::PlainUsers;
@@ -132,7 +133,8 @@ pub fn has_server_section(path: &Path, listener: &str) -> bool {
 
 /// Returns the listener's own section, or else the common one.
 fn read_section(path: &Path, listener: &str) -> Result<Vec<Entry>, String> {
-    let text = read_text_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let bytes = read_regular_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let text = decode_commented_text(&bytes).map_err(|error| error.to_string())?;
     let mut sections = jaas::parse_file(&text).map_err(|error| error.to_string())?;
     let position = |wanted: &str| sections.iter().position(|(name, _)| name == wanted);
     let found = position(&format!("{}.{SECTION}", listener.to_lowercase())).or(position(SECTION));

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use highwater_config::decode_text;
+use highwater_config::decode_text_lossy;
 use zeroize::Zeroizing;
 
 use super::contents::{Contents, KeyEncoding, KeyEntry};
@@ -15,12 +15,7 @@ const BEGIN: &str = "-----BEGIN ";
 /// Reads the certificates and at most one private key, whose chain they are. Other text and other
 /// sections are skipped.
 pub(super) fn parse(bytes: &[u8]) -> Result<Contents, StoreError> {
-    let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    // A stray NUL byte must not make ASCII pass for a wide encoding.
-    let text = match text.contains(BEGIN) {
-        true => text,
-        false => Zeroizing::new(decode_text(bytes).unwrap_or_default()),
-    };
+    let text = Zeroizing::new(decode_text_lossy(bytes));
     if !text.contains(BEGIN) {
         return Err(StoreError::UnknownFormat);
     }

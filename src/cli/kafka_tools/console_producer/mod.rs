@@ -14,10 +14,10 @@ use super::client_config::{ClientConfig, Properties, invalid};
 use super::failure::{Exception, Failure, to_stderr};
 use super::flags::{Flag, Flags, flag, unsupported};
 use super::{Tool, block_on};
-use crate::line_reader::{LineReader, Mode};
+use crate::line_reader::{self, INPUT_BYTES, LineReader};
 use crate::produce::parse::Line;
 use crate::produce::sender::{Sender, SenderOptions};
-use crate::produce::{AcksName, CodecName, INPUT_BYTES};
+use crate::produce::{AcksName, CodecName};
 
 pub(super) const TOOL: Tool = Tool {
     report,
@@ -132,16 +132,13 @@ async fn send_input(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let mut input = BufReader::with_capacity(INPUT_BYTES, io::stdin().lock());
-    let mut reader = LineReader::new(Mode::Text);
+    let unreadable = |error| Failure::Message(format!("failed to read the input: {error}"));
+    prompt(is_interactive, out)?;
+    let input = BufReader::with_capacity(INPUT_BYTES, io::stdin().lock());
+    let (mut input, mode) = line_reader::decode(input).map_err(unreadable)?;
+    let mut reader = LineReader::new(mode);
     loop {
-        if is_interactive {
-            write!(out, ">")?;
-            out.flush()?;
-        }
-        let read = input.fill_buf();
-        let read =
-            read.map_err(|error| Failure::Message(format!("failed to read the input: {error}")))?;
+        let read = input.fill_buf().map_err(unreadable)?;
         let length = read.len();
         let fed = reader.feed(read);
         input.consume(length);
@@ -166,7 +163,15 @@ async fn send_input(
         if length == 0 {
             return Ok(());
         }
+        prompt(is_interactive, out)?;
     }
+}
+
+fn prompt(is_interactive: bool, out: &mut dyn Write) -> io::Result<()> {
+    if is_interactive {
+        write!(out, ">")?;
+    }
+    out.flush()
 }
 
 fn report(exception: &Exception, _: &[String], _: &mut dyn Write) -> io::Result<ExitCode> {

@@ -1,15 +1,17 @@
 //! Java's `.properties` syntax as `java.util.Properties.load` reads it: `=`, `:` or white space
 //! after the key, comments with `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
 //!
-//! For config files, unlike Java, this detects the encoding (see `encoding`) and treats no-break
-//! and zero-width spaces, which are common in text copied from web pages, as white space. Files
-//! that a broker has written get no such tolerance.
-
-pub(crate) mod encoding;
-pub(crate) mod wide_encoding;
+//! For config files, unlike Java, this reads UTF-8 (see `text`) and treats no-break and zero-width
+//! spaces, which are common in text copied from web pages, as white space. Files that a broker has
+//! written get no such tolerance.
 
 use std::iter::Peekable;
 use std::str::Chars;
+
+use crate::text::{EncodingError, UNDECODED, decode_text_lossy};
+
+/// Only librdkafka has these keys, and its files have no escapes.
+const LIBRDKAFKA_LOGIN: [&str; 2] = ["sasl.username", "sasl.password"];
 
 /// One entry of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,12 +24,18 @@ pub struct Property {
     pub line: usize,
 }
 
-/// A malformed `\uXXXX` escape, the only syntax error for which Java rejects a file.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: malformed \\uXXXX escape")]
-pub struct MalformedEscape {
-    /// Number of the line the entry starts on, from 1.
-    pub line: usize,
+/// Why an entry cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidProperty {
+    /// The only syntax error for which Java rejects a file.
+    #[error("line {line}: malformed \\uXXXX escape; a backslash in a value is written \\\\")]
+    MalformedEscape {
+        /// Number of the line the entry starts on, from 1.
+        line: usize,
+    },
+    /// The key or the value did not decode.
+    #[error(transparent)]
+    Encoding(EncodingError),
 }
 
 /// An entry, with signs that its backslashes were not meant as escapes.
@@ -59,10 +67,8 @@ impl Syntax {
 }
 
 /// Parses the entries of a file in order, including duplicates.
-pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, MalformedEscape> {
-    let decoded = encoding::decode(bytes).map(|decoded| decoded.text);
-    let text = decoded.unwrap_or_else(|_| encoding::decode_narrow(bytes));
-    entries(&text).map(|entry| entry.map(|entry| entry.property).map_err(|(e, _)| e)).collect()
+pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, InvalidProperty> {
+    entries(bytes).map(|entry| entry.map(|entry| entry.property).map_err(|(e, _)| e)).collect()
 }
 
 /// Parses the keys and values of a file that a broker has written, in order. Returns `None` for a
@@ -70,7 +76,11 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, MalformedEscape> {
 /// CR LF does not join the next line.
 pub fn parse_strict(text: &str) -> Option<Vec<(String, String)>> {
     let lines = logical_lines(text.split(['\n', '\r']), Syntax::Strict);
-    lines.iter().map(|(_, line)| entry(line, Syntax::Strict).ok()).collect()
+    let entries = lines.iter().map(|(_, line)| {
+        let (key, written) = split_key(line, Syntax::Strict)?;
+        Some((key, unescape(&written, Syntax::Strict)?))
+    });
+    entries.collect()
 }
 
 /// Resolves the escapes and continued lines of one value. Unlike in a file, other line breaks are
@@ -84,22 +94,50 @@ pub fn unescape_value(text: &str) -> Option<String> {
         joined.extend(continued(line).map_or([line, "\n"], |head| [head, ""]));
     }
     let value = joined.strip_suffix('\n').unwrap_or(&joined);
-    unescape_until(&mut value.chars().peekable(), Syntax::Tolerant, |_| false)
+    unescape(value, Syntax::Tolerant)
 }
 
-/// Like [`parse`], for decoded text. An error includes the key if it could be read.
+/// Like [`parse`]. An error includes the key if it could be read.
 pub(super) fn entries(
-    text: &str,
-) -> impl Iterator<Item = Result<Entry, (MalformedEscape, Option<String>)>> {
-    logical_lines(natural_lines(text), Syntax::Tolerant).into_iter().map(|(line, text)| {
-        let (key, value) =
-            entry(&text, Syntax::Tolerant).map_err(|key| (MalformedEscape { line }, key))?;
-        Ok(Entry {
-            property: Property { key, value, line },
-            has_dropped_backslash: has_dropped_backslash(&text),
-            has_broken_continuation: continued(text.trim_end_matches(is_blank)).is_some(),
-        })
+    bytes: &[u8],
+) -> impl Iterator<Item = Result<Entry, (InvalidProperty, Option<String>)>> {
+    let lines = logical_lines(decode_text_lossy(bytes).lines(), Syntax::Tolerant);
+    lines.into_iter().map(|(line, text)| tolerant_entry(line, &text))
+}
+
+fn tolerant_entry(line: usize, text: &str) -> Result<Entry, (InvalidProperty, Option<String>)> {
+    let malformed = InvalidProperty::MalformedEscape { line };
+    let (key, written) = split_key(text, Syntax::Tolerant).ok_or((malformed, None))?;
+    if text.contains(UNDECODED) {
+        let key = if key.contains(UNDECODED) { None } else { Some(key) };
+        return Err((InvalidProperty::Encoding(EncodingError { line }), key));
+    }
+    let value = if LIBRDKAFKA_LOGIN.contains(&key.as_str()) && has_literal_backslash(&written) {
+        Some(written)
+    } else {
+        unescape(&written, Syntax::Tolerant)
+    };
+    let Some(value) = value else { return Err((malformed, Some(key))) };
+    Ok(Entry {
+        property: Property { key, value, line },
+        has_dropped_backslash: has_dropped_backslash(text),
+        has_broken_continuation: continued(text.trim_end_matches(is_blank)).is_some(),
     })
+}
+
+/// True if `Properties.store` cannot have written this for a value without control characters.
+fn has_literal_backslash(written: &str) -> bool {
+    let mut rest = written.chars().peekable();
+    while rest.any(|c| c == '\\') {
+        let is_escape = match rest.next() {
+            Some('u') => four_hex_digits(&mut rest).is_some(),
+            next => matches!(next, Some('\\' | ':' | '=' | '#' | '!' | ' ')),
+        };
+        if !is_escape {
+            return true;
+        }
+    }
+    false
 }
 
 /// Removes white space, including the invisible kinds, from both ends.
@@ -161,19 +199,19 @@ fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{200b}' | '\u{2060}' | '\u{feff}' | '\u{1a}')
 }
 
-/// Splits key and value; for a malformed escape, fails with the key if that is intact.
-fn entry(line: &str, syntax: Syntax) -> Result<(String, String), Option<String>> {
+/// Returns the key, and the value as it is written. Returns `None` for a malformed escape.
+fn split_key(line: &str, syntax: Syntax) -> Option<(String, String)> {
     let mut rest = line.chars().peekable();
-    let key = unescape_until(&mut rest, syntax, |c| syntax.is_blank(c) || c == '=' || c == ':')
-        .ok_or(None)?;
+    let key = unescape_until(&mut rest, syntax, |c| syntax.is_blank(c) || c == '=' || c == ':')?;
     skip_blanks(&mut rest, syntax);
     if rest.next_if(|&c| c == '=' || c == ':').is_some() {
         skip_blanks(&mut rest, syntax);
     }
-    match unescape_until(&mut rest, syntax, |_| false) {
-        Some(value) => Ok((key, value)),
-        None => Err(Some(key)),
-    }
+    Some((key, rest.collect()))
+}
+
+fn unescape(written: &str, syntax: Syntax) -> Option<String> {
+    unescape_until(&mut written.chars().peekable(), syntax, |_| false)
 }
 
 fn skip_blanks(rest: &mut Peekable<Chars<'_>>, syntax: Syntax) {
