@@ -16,7 +16,7 @@ use regex::Regex;
 
 const EXPECTED_TIMESTAMP: &str = "expected a date and time such as 2026-05-01T08:00:00, \
     2026-05-01T08:00:00.250Z or 2026-05-01T10:00+02:00; the default time zone is UTC";
-const EXPECTED_DURATION: &str = "expected a duration such as 15m, 1h30m, 7d, PT15M or P1DT12H";
+const EXPECTED_DURATION: &str = "expected a duration such as 500ms, 30s, 15m, 1h30m, 7d or PT15M";
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
@@ -27,7 +27,7 @@ static TIMESTAMP_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 static DURATION_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?x-u)^ ( (\d+d)? (\d+h)? (\d+m)? (\d+(\.\d+)?s)?
+    let pattern = r"(?x-u)^ ( (\d+d)? (\d+h)? (\d+m)? (\d+(\.\d+)?s)? (\d+ms)?
         | P (\d+D)? (T (\d+H)? (\d+M)? (\d+(\.\d+)?S)?)? ) $";
     Regex::new(pattern).expect("the pattern is valid")
 });
@@ -54,6 +54,28 @@ pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
         .and_then(|duration| u64::try_from(duration.as_millis()).ok())
         .map(Duration::from_millis)
         .ok_or_else(|| EXPECTED_DURATION.to_owned())
+}
+
+/// Like [`parse_duration`], for how long a command waits. A plain number means seconds.
+pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
+    match text.parse::<u32>() {
+        Ok(seconds) => Ok(Duration::from_secs(seconds.into())),
+        Err(_) => parse_duration(text),
+    }
+}
+
+/// Refuses a number of Unix milliseconds that is likely in another unit.
+pub(super) fn check_unit(time: Timestamp, now: Timestamp) -> Result<(), String> {
+    /// In March 1973 as microseconds, and in the year 5138 as milliseconds.
+    const MICROSECONDS_FROM: i64 = 100_000_000_000_000;
+    let (year, unit) = if time.is_implausible_at(now) {
+        ("before 1974", "seconds")
+    } else if time.get() >= MICROSECONDS_FROM {
+        ("after 5000", "microseconds or nanoseconds")
+    } else {
+        return Ok(());
+    };
+    Err(format!("the timestamp {time} is {year}; give Unix milliseconds, not {unit}"))
 }
 
 /// The current time minus `age`, clamped to the Unix epoch.
@@ -158,11 +180,15 @@ mod tests {
             ("15m", 900_000),
             ("@1d12h", 129_600_000),
             ("1.5s", 1_500),
+            ("500ms", 500),
+            ("1m1s500ms", 61_500),
             ("PT1.5S", 1_500),
             ("P2DT3H4M5.006S", 183_845_006),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
+            assert_eq!(parse_timeout(text), parse_duration(text), "{text}");
         }
+        assert_eq!(parse_timeout("5"), parse_duration("5s"));
     }
 
     #[test]

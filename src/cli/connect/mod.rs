@@ -1,6 +1,8 @@
 //! Connects commands to a broker, and turns client errors into messages with advice.
 
 mod properties;
+#[cfg(feature = "gateway")]
+pub(super) mod registry;
 mod security;
 
 use std::future::Future;
@@ -19,8 +21,11 @@ use highwater_security::{ClientProperties, ClientSecurity};
 
 pub(super) use self::properties::read_properties;
 use self::properties::{Origins, PropertyFlags};
+#[cfg(feature = "gateway")]
+use self::registry::RegistryProperties;
 use self::security::SecurityFlags;
 use super::CommandError;
+use super::datetime::parse_timeout;
 use super::output::table::printable;
 
 /// The heading in `--help` of the options that secure a connection.
@@ -47,28 +52,30 @@ pub struct ConnectionArguments {
         default_value = DEFAULT_BROKER
     )]
     pub broker: String,
-    /// Timeout in seconds for connecting, for each response, and for retrying while a leader or
-    /// coordinator moves
-    #[arg(
-        long,
-        value_name = "SECONDS",
-        default_value_t = 30,
-        value_parser = clap::value_parser!(u64).range(1..=3600)
-    )]
-    pub timeout: u64,
+    /// Timeout for connecting, for each response, and for retrying while a leader or coordinator
+    /// moves; a plain number means seconds
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = request_timeout)]
+    pub timeout: Duration,
     #[command(flatten)]
     properties: PropertyFlags,
     #[command(flatten)]
     security: SecurityFlags,
 }
 
+fn request_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_timeout(text)?;
+    if timeout.is_zero() || timeout > Duration::from_hours(1) {
+        return Err("expected a duration above zero and of at most 1h".to_owned());
+    }
+    Ok(timeout)
+}
+
 /// The connection options, with the contents of the files that they name.
 #[derive(Clone)]
 pub(super) struct Connection {
     pub(super) options: ClusterOptions,
-    /// The property `schema.registry.url`.
     #[cfg(feature = "gateway")]
-    pub(super) registry_url: Option<String>,
+    pub(super) registry: RegistryProperties,
 }
 
 impl Connection {
@@ -104,7 +111,7 @@ impl ConnectionArguments {
 
     fn read(&self) -> Result<Connection, String> {
         let variables = env::variables();
-        let mut properties = self.properties.read(self.origins, &variables)?;
+        let mut properties = self.properties.read(self.origins, &self.broker, &variables)?;
         resolve_client_placeholders(&mut properties, &variables)?;
         let mut security = ClientProperties::take(&mut properties, &variables);
         self.security.apply(&mut security).map_err(|error| error.to_string())?;
@@ -114,13 +121,13 @@ impl ConnectionArguments {
             memory: None,
             bootstrap: properties.remove("bootstrap.servers").unwrap_or(self.broker.clone()),
             client_id: properties.remove("client.id").unwrap_or(CLIENT_ID.to_owned()),
-            timeout: Duration::from_secs(self.timeout),
+            timeout: self.timeout,
             security: Arc::new(security.map_err(|error| error.to_string())?),
         };
         let connection = Connection {
             options,
             #[cfg(feature = "gateway")]
-            registry_url: properties.remove("schema.registry.url"),
+            registry: RegistryProperties::take(&mut properties),
         };
         if !properties.is_empty() {
             let keys = unused_keys(properties.into_keys());
@@ -214,7 +221,10 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
     } else if code == ErrorCode::InconsistentGroupProtocol {
         Some("The group's members must be consumers that offer the range or roundrobin assignor.")
     } else if code == ErrorCode::SaslAuthenticationFailed {
-        Some("Check the user and the password or token. The broker's audit log has the cause.")
+        Some(
+            "Check the user and the password or token. In a properties file, a backslash may \
+             begin an escape; write it as \\\\. The broker's audit log has the cause.",
+        )
     } else if matches!(
         code,
         ErrorCode::TopicAuthorizationFailed

@@ -5,28 +5,43 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use highwater_config::{FILE_BYTES_MAX, parse_properties};
+use highwater_config::{FILE_BYTES_MAX, merge_client_synonyms, parse_properties};
 use highwater_env::{Disk, FileSystem};
 use highwater_security::Secret;
 
 use super::HEADING;
 
+const BOOTSTRAP: &str = "bootstrap.servers";
+
+/// How the keys end with which other programs name a cluster.
+const ADDRESS_SUFFIXES: [&str; 6] = [
+    BOOTSTRAP,
+    "bootstrap.server",
+    "bootstrap.controllers",
+    "broker.list",
+    "brokers",
+    "zookeeper.connect",
+];
+
 const PASSWORD: &[&str] = &["sasl.password", "highwater.sasl.password.file"];
 const LOGIN: &[&str] =
     &["sasl.jaas.config", "sasl.username", "sasl.password", "highwater.sasl.password.file"];
-const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
 const TRUST: &[&str] =
-    &["ssl.ca.location", "ssl.truststore.location", "ssl.truststore.certificates"];
-const CERTIFICATE: &[&str] =
-    &["ssl.certificate.location", "ssl.keystore.certificate.chain", "ssl.keystore.location"];
-const KEY: &[&str] = &["ssl.key.location", "ssl.keystore.key", "ssl.keystore.location"];
+    &["ssl.ca.location", "ssl.ca.pem", "ssl.truststore.location", "ssl.truststore.certificates"];
+const CERTIFICATE: &[&str] = &[
+    "ssl.certificate.location",
+    "ssl.certificate.pem",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.location",
+];
+const KEY: &[&str] =
+    &["ssl.key.location", "ssl.key.pem", "ssl.keystore.key", "ssl.keystore.location"];
 
 /// `-X` with a property on the left removes those on the right from the file, because they are
 /// other ways to say the same thing and could take precedence.
-const REPLACED: [(&[&str], &[&str]); 6] = [
+const REPLACED: [(&[&str], &[&str]); 5] = [
     (&["sasl.jaas.config", "sasl.username"], LOGIN),
     (PASSWORD, PASSWORD),
-    (MECHANISM, MECHANISM),
     (TRUST, TRUST),
     (CERTIFICATE, CERTIFICATE),
     (KEY, KEY),
@@ -61,18 +76,26 @@ impl PropertyFlags {
     pub(super) fn read(
         &self,
         origins: Origins,
+        broker: &str,
         variables: &[(String, String)],
     ) -> Result<BTreeMap<String, String>, String> {
         let (mut properties, origin) = self.read_file(origins, variables)?;
         if origin <= origins.broker {
-            properties.remove("bootstrap.servers");
+            properties.remove(BOOTSTRAP);
         }
-        let mut overrides = BTreeMap::new();
-        for pair in &self.command_property {
-            let pair = String::from_utf8_lossy(pair.expose());
-            // The argument is not quoted, since it may be a password.
-            let (key, value) = pair.split_once('=').ok_or("-X: expected KEY=VALUE")?;
-            overrides.insert(key.trim().to_owned(), value.to_owned());
+        let mut overrides = self.overrides()?;
+        let has_flag = origins.broker == Some(ValueSource::CommandLine);
+        match overrides.get(BOOTSTRAP) {
+            Some(address) if has_flag && address != broker => {
+                return Err(format!("--broker and -X {BOOTSTRAP} disagree; remove one"));
+            }
+            None if !has_flag && !properties.contains_key(BOOTSTRAP) => {
+                refuse_other_address(&overrides)?;
+                if origin > origins.broker {
+                    refuse_other_address(&properties)?;
+                }
+            }
+            _ => {}
         }
         for (triggers, replaced) in REPLACED {
             if triggers.iter().any(|key| overrides.contains_key(*key)) {
@@ -81,6 +104,18 @@ impl PropertyFlags {
         }
         properties.append(&mut overrides);
         Ok(properties)
+    }
+
+    fn overrides(&self) -> Result<BTreeMap<String, String>, String> {
+        let mut overrides = BTreeMap::new();
+        for pair in &self.command_property {
+            let pair = String::from_utf8_lossy(pair.expose());
+            // The argument is not quoted, since it may be a password.
+            let (key, value) = pair.split_once('=').ok_or("-X: expected KEY=VALUE")?;
+            overrides.insert(key.trim().to_owned(), value.to_owned());
+        }
+        merge_client_synonyms(&mut overrides)?;
+        Ok(overrides)
     }
 
     fn read_file(
@@ -104,6 +139,17 @@ impl PropertyFlags {
     }
 }
 
+/// The command would act on another cluster than the one that such a key names.
+fn refuse_other_address(properties: &BTreeMap<String, String>) -> Result<(), String> {
+    for key in properties.keys() {
+        let dotted = key.to_ascii_lowercase().replace(['_', '-'], ".");
+        if ADDRESS_SUFFIXES.iter().any(|suffix| dotted.ends_with(suffix)) {
+            return Err(format!("{key} is no client property; give {BOOTSTRAP} or --broker"));
+        }
+    }
+    Ok(())
+}
+
 /// Reads a properties file, which may be a pipe.
 pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let unreadable = |reason: String| format!("cannot read {}: {reason}", path.display());
@@ -111,7 +157,9 @@ pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, S
     let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
     let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
     let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
-    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+    let mut properties = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+    merge_client_synonyms(&mut properties).map_err(unreadable)?;
+    Ok(properties)
 }
 
 fn profile_path(name: &str, variables: &[(String, String)]) -> Result<PathBuf, String> {

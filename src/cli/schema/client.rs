@@ -1,4 +1,5 @@
-//! Calls a schema registry, with the TLS settings and the login of the Kafka connection.
+//! Calls a schema registry, with the TLS settings of the Kafka connection, and with its login
+//! unless the registry has its own.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use crate::CommandError;
 use crate::connect::Connection;
+use crate::connect::registry::RegistryLogin;
 use crate::output::table::printable;
 
 /// All characters but the unreserved ones of RFC 3986.
@@ -36,6 +38,7 @@ pub(crate) struct RegistryArguments {
 pub(crate) struct RegistryClient {
     endpoint: Endpoint,
     security: Arc<ClientSecurity>,
+    login: RegistryLogin,
     timeout: Duration,
     /// The URL is that of one context.
     pub(super) has_context: bool,
@@ -59,7 +62,7 @@ impl RegistryArguments {
         let security = Arc::clone(&to.options.security);
         let timeout = to.options.timeout;
         let variable = env::variables().into_iter().find(|(name, _)| name == URL_VARIABLE);
-        let given = self.registry.clone().or(to.registry_url.clone());
+        let given = self.registry.clone().or(to.registry.url.clone());
         let cluster = given.is_none().then(|| to.clone());
         let url = given
             .or(variable.map(|(_, url)| url).filter(|url| !url.is_empty()))
@@ -67,12 +70,15 @@ impl RegistryArguments {
         let usage = |cause: &str| CommandError::Usage(format!("invalid registry URL: {cause}"));
         let tls = security.tls.as_ref().map(|tls| Arc::clone(&tls.config));
         let endpoint = Endpoint::parse(&url, tls).map_err(usage)?;
-        if security.tls.is_some() && security.login.is_some() && !url.starts_with("https:") {
+        let login = to.registry.login.clone().map_err(CommandError::Usage)?;
+        let inherits_login = matches!(login, RegistryLogin::Inherited) && security.login.is_some();
+        if security.tls.is_some() && inherits_login && !url.starts_with("https:") {
             return Err(usage("it is not https, so the login would be sent without TLS"));
         }
         Ok(RegistryClient {
             endpoint,
             security,
+            login,
             timeout,
             has_context: url.contains("/contexts/"),
             cluster,
@@ -144,7 +150,12 @@ impl RegistryClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(u16, Bytes), CommandError> {
-        let authorization = self.security.login.as_ref().map(|login| login.authorization());
+        let authorization = match &self.login {
+            RegistryLogin::Own(header) => Some(header.clone()),
+            RegistryLogin::Inherited => {
+                self.security.login.as_ref().map(|login| login.authorization())
+            }
+        };
         let body = body.map(Value::to_string);
         let login = authorization.as_ref();
         let call = self.endpoint.call_api(method, path, login, body, RESPONSE_BYTES_MAX);
@@ -174,7 +185,7 @@ impl Refusal {
 impl From<Refusal> for CommandError {
     fn from(Refusal { status, code, message }: Refusal) -> Self {
         let advice = match (status, code) {
-            (401, _) => "\nLog in with --sasl-user or --sasl-token-file.",
+            (401, _) => "\nLog in with --sasl-user, --sasl-token-file or basic.auth.user.info.",
             (403, _) => "\nAn administrator can find the missing ACL with `highwater acl explain`.",
             (_, 40401) => "\nList the subjects with `highwater schema list`.",
             (_, 404) => "\nCheck that --registry is the address of a gateway.",

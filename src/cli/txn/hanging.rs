@@ -32,14 +32,9 @@ pub struct HangingArguments {
     #[arg(long, value_name = "N", value_parser = parse_partition, requires = "topic")]
     partition: Option<PartitionIndex>,
     /// Report only transactions idle for longer than this; use the broker's
-    /// transaction.max.timeout.ms, in minutes
-    #[arg(
-        long,
-        value_name = "MINUTES",
-        default_value_t = 15,
-        value_parser = clap::value_parser!(u64).range(..=35_791)
-    )]
-    max_transaction_timeout: u64,
+    /// transaction.max.timeout.ms. A plain number means minutes, as in Kafka's tool
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = parse_idle_time)]
+    max_transaction_timeout: Duration,
     #[command(flatten)]
     output: OutputArguments,
     #[command(flatten)]
@@ -55,13 +50,24 @@ struct OpenTransaction {
     active: ActiveProducer,
 }
 
+fn parse_idle_time(text: &str) -> Result<Duration, String> {
+    let time = match text.parse::<u32>() {
+        Ok(minutes) => Duration::from_mins(minutes.into()),
+        Err(_) => crate::datetime::parse_duration(text)?,
+    };
+    if i32::try_from(time.as_millis()).is_err() {
+        return Err("no transaction timeout is above 35791m".to_owned());
+    }
+    Ok(time)
+}
+
 pub(super) async fn find(
     arguments: &HangingArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let now = SystemClock::default().wall();
-    let limit = Duration::from_secs(arguments.max_transaction_timeout * 60);
+    let limit = arguments.max_transaction_timeout;
     let mut open = open_for_longer(&mut cluster, arguments, now, limit).await?;
     let mirrored = mirrored_topics(&mut cluster, &open).await;
     open.retain(|open| !mirrored.contains(&open.topic));

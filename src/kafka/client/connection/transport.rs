@@ -43,9 +43,7 @@ struct ExpectsTls;
 impl Transport {
     /// Connects to `host:port`. An error of kind `InvalidData` is a failed TLS handshake.
     pub(super) async fn open(address: &str, tls: Option<&ClientTls>) -> io::Result<Self> {
-        // As in Java, `:9092` is a port of this host.
-        let address =
-            format!("{}{address}", if address.starts_with(':') { "localhost" } else { "" });
+        let address = complete_address(address);
         let socket = TcpStream::connect(&address).await?;
         socket.set_nodelay(true)?;
         let Some(tls) = tls else { return Ok(Self::Plain(socket)) };
@@ -190,6 +188,17 @@ pub(super) fn response_bytes_max(memory: Memory<'_>) -> usize {
     memory.map_or(usize::MAX, |pool| pool.limit_bytes() / 2)
 }
 
+/// As in Java, `:9092` is a port of this host. As in librdkafka, the default port is 9092.
+fn complete_address(address: &str) -> String {
+    if address.starts_with(':') {
+        format!("localhost{address}")
+    } else if address.ends_with(']') || !address.contains(':') {
+        format!("{address}:9092")
+    } else {
+        address.to_owned()
+    }
+}
+
 /// Ties `permit` to `bytes` and to their slices.
 pub(super) fn charged(bytes: Bytes, permit: Option<BytePermit>) -> Bytes {
     struct Charged {
@@ -207,4 +216,10 @@ pub(super) fn charged(bytes: Bytes, permit: Option<BytePermit>) -> Bytes {
         Some(_permit) => Bytes::from_owner(Charged { bytes, _permit }),
         None => bytes,
     }
+}
+
+#[test]
+fn an_address_gets_the_host_or_the_port_that_it_lacks() {
+    let completed = [":1", "kafka", "[::1]", "kafka:1", "[::1]:1"].map(complete_address);
+    assert_eq!(completed, ["localhost:1", "kafka:9092", "[::1]:9092", "kafka:1", "[::1]:1"]);
 }

@@ -58,3 +58,31 @@ fn a_password_can_come_from_a_config_provider_and_is_never_quoted() {
     );
     shell.fail(list, "invalid JAAS syntax");
 }
+
+#[test]
+fn a_file_of_librdkafka_reaches_the_cluster_that_it_names() {
+    let broker = TestBroker::builder().user("shop", r"x7\Kq").topic("named", 1).start().unwrap();
+    let address = broker.bootstrap_servers();
+    let shell = Shell::offline();
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=PLAIN\nsasl.username=shop\n\
+        sasl.password=x7\\Kq\n";
+    let list = "highwater topic list --command-config kcat.conf";
+    shell.write("kcat.conf", &format!("{login}metadata.broker.list={address}"));
+    assert!(shell.succeed(list).starts_with("named"));
+    shell.fail(&format!("{list} -b $BROKER -X metadata.broker.list={address}"), "disagree");
+    shell.write("kcat.conf", &format!("metadata.broker.list={address}\nbootstrap.servers=:0"));
+    shell.fail(list, "disagree");
+    shell.write("kcat.conf", &format!("spring.kafka.bootstrap-servers={address}"));
+    shell.fail(list, "is no client property");
+}
+
+#[test]
+fn the_authorities_may_be_the_files_of_a_directory() {
+    let broker = TestBroker::builder().tls().topic("secure", 1).start().unwrap();
+    let shell = Shell::to(&broker);
+    let settings = broker.client_settings();
+    let authority = &settings.librdkafka()["ssl.ca.location"];
+    let list = "highwater topic list -X security.protocol=SSL -X ssl.ca.location=authorities";
+    shell.fail(&format!("mkdir authorities; {list}"), "has no PEM certificates");
+    assert!(shell.succeed(&format!("cp {authority} authorities; {list}")).starts_with("secure"));
+}
