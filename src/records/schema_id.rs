@@ -166,6 +166,26 @@ impl<'a> Framed<'a> {
         self.header_rest.is_none() && matches!(self.id, SchemaId::Number(0) | SchemaId::Guid(_))
     }
 
+    /// One in 2^24 numbers of Kafka's `LongSerializer` starts like each id. So a key of its length
+    /// is not decoded by a schema whose `subject` belongs to values, or to another topic.
+    pub fn check_key(&self, topic: &str, subject: &str) -> Result<(), String> {
+        const LONG_PAYLOAD_BYTES: usize = 3;
+        let is_like_long = self.header_rest.is_none()
+            && self.origin.is_none()
+            && matches!(self.id, SchemaId::Number(_))
+            && self.payload.len() == LONG_PAYLOAD_BYTES;
+        let own = RecordPart::Key.subject_of(topic);
+        // A context comes before a colon, which the name of a topic does not have.
+        let name = subject.rsplit(':').next().unwrap_or(subject);
+        if is_like_long && name != own && (name.ends_with("-value") || name.ends_with("-key")) {
+            return Err(format!(
+                "the key may be a number, since the schema is not registered under {own}; use \
+                 the key format long, or register the schema there"
+            ));
+        }
+        Ok(())
+    }
+
     /// The Avro or JSON data.
     pub fn payload(&self) -> &'a [u8] {
         self.payload

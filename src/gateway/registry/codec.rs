@@ -265,11 +265,14 @@ impl Decoder {
         framed: Framed<'_>,
         style: Style,
     ) -> Result<(Rendered, KnownSchema), DecodeError> {
-        let SchemaVersion { id: schema_id, definition, .. } =
+        let SchemaVersion { id: schema_id, definition, subject, .. } =
             self.find(framed, &part.subject_of(topic)).inspect_err(|_| {
                 self.registry.request_catch_up();
             })?;
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
+        if part == RecordPart::Key {
+            framed.check_key(topic, &subject).map_err(invalid)?;
+        }
         let schema = self.registry.parse(&definition).map_err(|error| match error {
             ParseError::Text(TextError::Unusable(_)) => invalid(error.to_string()),
             ParseError::Text(_) | ParseError::InDoubt(_) => {

@@ -70,9 +70,25 @@ fn a_time_range_is_inclusive_and_allows_for_late_records() {
     let (_broker, client) = start(&[]);
     let times = [100, 300, 200, 250, 900_000, 210];
     client.produce("t", times.iter().map(|time| json!({ "timestamp": time })).collect()).ok();
-    assert_eq!(offsets(&client, "from=200&to=250"), json!([2, 3]));
+    assert_eq!(offsets(&client, "from=200&to=250"), json!([2, 3, 5]));
+    assert_eq!(offsets(&client, "from=200&to=250&lateness=60000"), json!([2, 3]));
     assert_eq!(offsets(&client, "from=200&to=250&lateness=900000&order=newest"), json!([5, 3, 2]));
     assert_eq!(offsets(&client, "from=900001"), json!([]));
+}
+
+#[test]
+fn a_timestamp_in_seconds_is_refused() {
+    let (_broker, client) = start(&[]);
+    client.produce("t", json!([{ "timestamp": 100 }])).ok();
+    for reply in [
+        client.produce("t", json!([{ "timestamp": 1_777_622_400 }])),
+        client.get("/api/v1/topics/t/search?from=1777622400"),
+        client.get("/api/v1/topics/t/search?to=1777622400"),
+        client.read("t", "timestamp=1777622400"),
+    ] {
+        assert_eq!(reply.error().0, 422);
+        assert!(reply.text().contains("not seconds"), "{}", reply.text());
+    }
 }
 
 #[test]

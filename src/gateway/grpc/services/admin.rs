@@ -7,6 +7,7 @@ use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
 use highwater_gateway_service::admin::{cluster, offsets};
 use highwater_gateway_service::error::ApiError;
+use highwater_gateway_service::timestamps::check_unit;
 use highwater_types::PartitionIndex;
 use tonic::{Request, Status};
 
@@ -119,7 +120,11 @@ impl Admin for Services {
         let (call, ListOffsetsRequest { topic, partitions, query }) = Call::unary(request).await?;
         let query = match query.ok_or_else(|| invalid("give either boundary or timestamp"))? {
             Query::Boundary(boundary) => convert::boundary(boundary)?,
-            Query::Timestamp(time) => OffsetQuery::At(convert::timestamp(time)?),
+            Query::Timestamp(time) => {
+                let time = convert::timestamp(time)?;
+                check_unit(time, call.session.clock().wall())?;
+                OffsetQuery::At(time)
+            }
         };
         let selected = select(&topics::summarize(&call.session, &topic)?, partitions)?;
         let asked: Vec<_> = selected.iter().map(|partition| (topic.as_str(), *partition)).collect();

@@ -36,7 +36,7 @@ pub(super) struct SearchQuery {
     /// The latest timestamp, inclusive.
     to: Option<u64>,
     /// A partition is searched up to its first record that is more than this many milliseconds
-    /// later than `to`. 60000 by default; raise it if timestamps are further out of order.
+    /// later than `to`. By default it is searched to its end, since any record may be late.
     lateness: Option<u64>,
     /// How long to scan, in milliseconds: 5000 by default, at most 30000.
     timeout: Option<u64>,
@@ -127,7 +127,7 @@ impl SearchQuery {
                 Some(SearchOrder::Newest) => Order::NewestFirst,
             },
             offset: self.offset.map(|offset| Offset::new(signed(offset))),
-            lateness_ms: signed(self.lateness.unwrap_or(60_000)),
+            lateness_ms: self.lateness.map(signed),
             records_max: self.limit.unwrap_or(100),
             timeout: Duration::from_millis(self.timeout.unwrap_or(5000)),
             scanned_bytes_max: self.max_scan_bytes.unwrap_or(1 << 30),

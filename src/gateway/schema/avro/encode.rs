@@ -82,8 +82,8 @@ impl Encoder<'_> {
         members: &[Member<'_>],
     ) -> Result<(), InvalidRecord> {
         let mut values = vec![None; fields.entries.len()];
-        // As in Java's decoder, a member that is no field is an alias of one, or is ignored. In
-        // the readable notation it would be a misspelled field, which then gets its default.
+        // As in Java's decoder, a member that is no field may be an alias of one. Java ignores any
+        // other, whose data is then lost.
         let mut others = HashMap::new();
         for (name, value) in members {
             match fields.find(name) {
@@ -110,7 +110,10 @@ impl Encoder<'_> {
                 }
             }
         }
-        Ok(())
+        match others.keys().min() {
+            Some(name) => Err(InvalidRecord::new(format_args!("unknown field '{name}'"))),
+            None => Ok(()),
+        }
     }
 
     fn union(&mut self, union: Union<'_>, json: &Json<'_>) -> Result<(), InvalidRecord> {

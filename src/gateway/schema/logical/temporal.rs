@@ -82,6 +82,11 @@ impl Temporal {
     /// A bare number is refused, because it does not tell its unit.
     pub(crate) fn parse(self, json: &Json<'_>) -> Result<i64, InvalidRecord> {
         let (unit_nanos, unit) = self.unit();
+        if let Json::Number(_) = json {
+            let forms =
+                format!(r#"{}, or a count with its unit, as "1 {unit}""#, self.description());
+            return Err(InvalidRecord::expected(forms, json));
+        }
         let counted = json.as_str().and_then(|text| text.strip_suffix(unit)?.strip_suffix(' '));
         let count = match counted {
             Some(digits) => digits.parse().ok(),

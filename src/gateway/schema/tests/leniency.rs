@@ -136,14 +136,14 @@ fn early_uses_cannot_nest_the_stored_text_beyond_the_limit() {
 }
 
 #[test]
-fn an_avro_record_may_have_other_members_aliases_and_exponents() {
+fn an_avro_record_may_have_aliases_and_exponents_but_no_other_members() {
     let schema = parse(
         Format::Avro,
         r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long","aliases":["old"]}]}"#,
     );
-    for json in
-        [r#"{"a":10,"other":true}"#, r#"{"old":10}"#, r#"{"old":1,"a":1e+1}"#, r#"{"a":1000e-2}"#]
-    {
+    assert_fails(schema.encode(r#"{"a":10,"other":true}"#, None), "unknown field 'other'");
+    assert_fails(schema.encode(r#"{"old":1,"a":10}"#, None), "unknown field 'old'");
+    for json in [r#"{"old":10}"#, r#"{"a":1e+1}"#, r#"{"a":1000e-2}"#] {
         assert_eq!(schema.encode(json, None).unwrap(), [20], "{json}");
     }
     for number in ["1e-1", "1e19", "1e999999999"] {

@@ -26,6 +26,7 @@ use super::error::ApiError;
 use super::filter::RecordFilter;
 use super::read::scan::Scanner;
 use super::read::{OFFSET_OUT_OF_RANGE, OVER_QUOTA, Skipped, find_offset, find_offsets};
+use super::timestamps::check_unit;
 
 /// Larger values of a [`Search`] are lowered to these.
 const RECORDS_MAX: usize = 10_000;
@@ -46,7 +47,8 @@ pub struct Search {
     /// The first offset in the direction of `order`.
     pub offset: Option<Offset>,
     /// A partition is searched up to its first record that is this much later than `filter.to`.
-    pub lateness_ms: i64,
+    /// Without it, the search continues to the end, since any record may be late.
+    pub lateness_ms: Option<i64>,
     /// From the previous page. It replaces `offset`.
     pub cursor: Option<Cursor<2>>,
     pub records_max: usize,
@@ -169,8 +171,10 @@ impl Search {
             return Ok(partitions.iter().filter_map(remaining).collect());
         }
         let find = |query| find_offsets(session, topic, partitions, query, self.isolation);
-        let after = |to: Timestamp| to.get().saturating_add(self.lateness_ms).saturating_add(1);
-        let end = self.filter.to.map(|to| OffsetQuery::At(Timestamp::new(after(to))));
+        self.filter.to.map_or(Ok(()), |to| check_unit(to, session.clock().wall()))?;
+        let end = self.filter.to.zip(self.lateness_ms).map(|(to, lateness_ms)| {
+            OffsetQuery::At(Timestamp::new(to.get().saturating_add(lateness_ms).saturating_add(1)))
+        });
         let ends = find(end.unwrap_or(OffsetQuery::Latest)).await?;
         let starts = find(self.filter.from.map_or(OffsetQuery::Earliest, OffsetQuery::At)).await?;
         let ranges =
