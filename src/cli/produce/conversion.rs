@@ -18,7 +18,7 @@ impl Conversion {
     pub(super) fn new(arguments: &ProduceArguments, connection: &Connection) -> Self {
         let ProduceArguments { encode, topic, headers, .. } = arguments;
         let encoder = encode.encoder(connection, topic, headers);
-        Self { has_formats: encode.formats.is_given(), encoder }
+        Self { has_formats: encode.is_given(), encoder }
     }
 
     async fn encode(&mut self, record: &mut JsonRecord) -> Result<(), String> {

@@ -20,18 +20,16 @@ pub(super) use self::sender::{describe_or_create, new_batch};
 use super::CommandError;
 use super::connect;
 use super::connect::ConnectionArguments;
-use super::line_reader::{LineReader, Mode};
+use super::line_reader::{self, INPUT_BYTES, LineReader, Mode};
 use super::output::human::format_count;
 use super::output::progress::note;
 use super::record::Header;
 
-/// The size of the input buffer.
-pub(super) const INPUT_BYTES: usize = 512 * 1024;
-
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each line is a record. Lines end with LF, CRLF or CR; UTF-16 and UTF-32 are converted to UTF-8, \
-and a byte order mark is dropped. If a line is rejected, all earlier lines are still written.
+Each line is a record. Lines end with LF, CRLF or CR; UTF-16 with a byte order mark is \
+converted to UTF-8, and the mark is dropped. If a line is rejected, all earlier lines are still \
+written.
 
 Examples:
   echo hello | highwater produce orders
@@ -72,8 +70,8 @@ pub struct ProduceArguments {
     /// Remove whitespace around keys and values, and skip blank lines
     #[arg(long)]
     trim: bool,
-    /// Read one JSON object per line, as `consume --json` prints them, with the key, value,
-    /// headers, timestamp and partition of a record; every field is optional
+    /// Read one JSON object per line, as `consume --json` or `kcat -J` prints them, with the key,
+    /// value, headers, timestamp and partition of a record; every field is optional
     #[arg(long, conflicts_with_all = ["key_separator", "null", "raw", "trim"])]
     json: bool,
     /// Ignore the partitions in the JSON input, and choose them by key
@@ -139,6 +137,17 @@ impl From<AcksName> for client::Acks {
     }
 }
 
+impl ProduceArguments {
+    /// False if a blank line is an empty record.
+    fn skips_blank_lines(&self) -> bool {
+        #[cfg(feature = "gateway")]
+        if self.encode.has_no_blank_values() {
+            return true;
+        }
+        self.trim
+    }
+}
+
 fn header(text: &str) -> Result<Header, String> {
     match text.split_once('=') {
         Some(("", _)) | None if text.is_empty() || text.starts_with('=') => {
@@ -185,21 +194,24 @@ async fn send_all(
     mut conversion: Conversion,
     sender: &mut Sender<'_>,
 ) -> Result<(), (String, u64)> {
-    let mut reader = LineReader::new(if arguments.raw { Mode::Raw } else { Mode::Text });
+    let unreadable = |error: io::Error| format!("failed to read the input: {error}");
+    let (mut input, mode): (Box<dyn BufRead + '_>, _) = if arguments.raw {
+        (Box::new(input), Mode::Raw)
+    } else {
+        line_reader::decode(input).map_err(|error| (unreadable(error), 1))?
+    };
+    if mode == Mode::Converted {
+        note("converting the input from UTF-16 to UTF-8; --raw turns that off");
+    }
+    let mut reader = LineReader::new(mode);
     let mut parser = Parser::new(arguments, sender.partition_count());
     let mut next_line = 1;
     loop {
-        let read = input.fill_buf();
-        let read =
-            read.map_err(|error| (format!("failed to read the input: {error}"), next_line))?;
+        let read = input.fill_buf().map_err(|error| (unreadable(error), next_line))?;
         let length = read.len();
-        let known = reader.encoding();
         let feed_result =
             reader.feed(read).map_err(|error| format!("{error}; --raw sends bytes unchanged"));
         input.consume(length);
-        if let (None, Some(encoding)) = (known, reader.encoding()) {
-            note(&format!("converting the input from {encoding} to UTF-8; --raw turns that off"));
-        }
         let mut lines = Vec::new();
         let mut objects = Vec::new();
         let mut parsed = reader.lines().try_for_each(|(number, line)| {

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use highwater_env::{Clock, SystemClock};
 use highwater_types::{PartitionIndex, Timestamp};
 
 use super::ProduceArguments;
+use crate::datetime::check_unit;
 use crate::output::progress::note;
 use crate::output::table::printable;
 use crate::record::Header;
@@ -42,6 +44,7 @@ impl<'a> Line<'a> {
 pub(super) struct Parser<'a> {
     arguments: &'a ProduceArguments,
     partition_count: usize,
+    now: Timestamp,
     /// Empty if lines have no key.
     separator: Vec<u8>,
     /// The warnings that were already printed; each is printed once.
@@ -51,7 +54,8 @@ pub(super) struct Parser<'a> {
 impl<'a> Parser<'a> {
     pub fn new(arguments: &'a ProduceArguments, partition_count: usize) -> Self {
         let separator = unescape(arguments.key_separator.as_deref().unwrap_or_default());
-        Self { arguments, partition_count, separator, warned: BTreeSet::new() }
+        let now = SystemClock::default().wall();
+        Self { arguments, partition_count, now, separator, warned: BTreeSet::new() }
     }
 
     /// Returns `None` for a blank line that is skipped.
@@ -61,7 +65,9 @@ impl<'a> Parser<'a> {
         let is_blank = line.trim_ascii().is_empty();
         let (key, value) = match at {
             Some(at) => (Some(&line[..at]), &line[at + width..]),
-            None if is_blank && (width > 0 || self.arguments.trim) => return Ok(None),
+            None if is_blank && (width > 0 || self.arguments.skips_blank_lines()) => {
+                return Ok(None);
+            }
             None if width == 0 => (None, line),
             None => {
                 let separator = String::from_utf8_lossy(&self.separator);
@@ -85,7 +91,7 @@ impl<'a> Parser<'a> {
 
     /// Parses a line of `--json` input. Returns `None` for a blank line.
     pub fn parse_json(
-        &self,
+        &mut self,
         number: u64,
         line: &[u8],
     ) -> Result<Option<(u64, JsonRecord)>, String> {
@@ -93,6 +99,7 @@ impl<'a> Parser<'a> {
             return Ok(None);
         }
         let mut object = json::decode(line).map_err(|cause| format!("line {number}: {cause}"))?;
+        self.check_timestamp(number, &object)?;
         if self.arguments.repartition || self.arguments.partition.is_some() {
             object.partition = None;
         }
@@ -106,6 +113,20 @@ impl<'a> Parser<'a> {
             }
             _ => Ok(Some((number, object))),
         }
+    }
+
+    /// A copy stays exact, even if its original has the mistake.
+    fn check_timestamp(&mut self, number: u64, object: &JsonRecord) -> Result<(), String> {
+        let Some(Err(cause)) = object.timestamp.map(|time| check_unit(time, self.now)) else {
+            return Ok(());
+        };
+        if !object.is_copy {
+            return Err(format!("line {number}: {cause}"));
+        }
+        if self.warned.insert("timestamp") {
+            note(&format!("warning: line {number} has an offset, so it is copied, but {cause}"));
+        }
+        Ok(())
     }
 
     fn field<'l>(&self, bytes: &'l [u8]) -> Option<&'l [u8]> {
@@ -131,6 +152,12 @@ impl<'a> Parser<'a> {
             warn(
                 "is not UTF-8 and is sent unchanged; convert text first, for example with \
                  `iconv -f WINDOWS-1252 -t UTF-8`, or use --raw for binary data",
+            );
+        }
+        if fields().any(|field| field.contains(&0)) {
+            warn(
+                "has NUL bytes and is sent unchanged; convert UTF-16 that has no byte order mark \
+                 with `iconv -f UTF-16LE -t UTF-8`, or use --raw for binary data",
             );
         }
     }

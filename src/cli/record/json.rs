@@ -1,8 +1,8 @@
 //! The JSON form of a record, which `consume --json` writes and `produce --json` reads.
 //!
 //! `key`, `value` and `headers` hold text. If one of them is not UTF-8, `keyBase64`, `valueBase64`
-//! or `headersBase64` holds the exact bytes and takes precedence. With a format, `key` and `value`
-//! are instead objects: the payloads of docs/gateway/values.md.
+//! or `headersBase64` holds the exact bytes, and the two must agree. With a format, `key` and
+//! `value` are instead objects: the payloads of docs/gateway/values.md.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_types::{PartitionIndex, Timestamp};
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{Header, Record};
 
@@ -29,7 +29,14 @@ const FIELDS: [&str; 10] = [
     "headersBase64",
 ];
 
+/// The fields of `kcat -J` that have another name here.
+const KCAT_NAMES: [(&str, &str); 2] = [("payload", "value"), ("ts", "timestamp")];
+
+/// Those that say where and how kcat has read the record.
+const KCAT_IGNORED: [&str; 2] = ["broker", "tstype"];
+
 /// The fields that may be payloads.
+#[cfg(feature = "gateway")]
 const PAYLOADS: [&str; 2] = ["key", "value"];
 
 /// A record read from JSON, in which every field is optional.
@@ -42,6 +49,8 @@ pub(crate) struct JsonRecord {
     pub headers: Vec<Header>,
     /// The JSON of a key and a value that are objects, and have yet to be encoded.
     pub payloads: [Option<String>; 2],
+    /// It has an offset, so it has been read from a topic.
+    pub is_copy: bool,
 }
 
 /// How a JSON string represents bytes.
@@ -52,8 +61,6 @@ enum Encoding {
 }
 
 pub(crate) fn encode(topic: &str, partition: PartitionIndex, record: &Record) -> Value {
-    let headers: Vec<Value> =
-        record.headers.iter().map(|(name, value)| json!([name, text(value)])).collect();
     let mut object = json!({
         "topic": topic,
         "partition": partition.get(),
@@ -61,7 +68,7 @@ pub(crate) fn encode(topic: &str, partition: PartitionIndex, record: &Record) ->
         "timestamp": record.timestamp.get(),
         "key": text(&record.key),
         "value": text(&record.value),
-        "headers": headers,
+        "headers": shown_headers(&record.headers),
     });
     for (name, bytes) in [("keyBase64", &record.key), ("valueBase64", &record.value)] {
         if is_binary(bytes) {
@@ -100,35 +107,101 @@ pub(crate) fn with_payloads(
 
 /// The error is a message for the user.
 pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
-    let mut object: Value = serde_json::from_slice(line)
-        .map_err(|error| format!("invalid JSON at column {}", error.column()))?;
-    let payloads = PAYLOADS.map(|name| {
-        object.get_mut(name).filter(|field| field.is_object())?.take();
-        let fields: HashMap<String, &RawValue> = serde_json::from_slice(line).ok()?;
-        Some(fields.get(name)?.get().to_owned())
-    });
-    let fields = object.as_object().ok_or("expected a JSON object")?;
-    for (name, _) in PAYLOADS.iter().zip(&payloads).filter(|(_, payload)| payload.is_some()) {
-        if fields.contains_key(&format!("{name}Base64")) {
-            return Err(format!("{name}: an object and {name}Base64 exclude each other"));
-        }
-    }
-    if let Some(unknown) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
-        return Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", ")));
-    }
-    let field = |name: &str| match object.get(format!("{name}Base64")) {
-        Some(exact) => (exact, Encoding::Base64),
-        None => (&object[name], Encoding::Text),
-    };
+    let mut fields = parse_fields(line)?;
+    let payloads =
+        [take_payload(&mut fields, "key", line)?, take_payload(&mut fields, "value", line)?];
+    let object = Value::Object(fields);
     let partition = integer(&object, "partition", 0, i32::MAX.into())?;
     Ok(JsonRecord {
         partition: partition.map(|index| PartitionIndex::new(index as i32)),
         timestamp: integer(&object, "timestamp", -1, i64::MAX)?.map(Timestamp::new),
-        key: bytes(field("key")).map_err(|cause| format!("key: {cause}"))?,
-        value: bytes(field("value")).map_err(|cause| format!("value: {cause}"))?,
-        headers: headers(field("headers")).map_err(|cause| format!("headers: {cause}"))?,
+        key: exact(&object, "key", bytes, shown_bytes)?,
+        value: exact(&object, "value", bytes, shown_bytes)?,
+        headers: exact(&object, "headers", headers, |headers| shown_headers(headers))?,
         payloads,
+        is_copy: object["offset"].is_number(),
     })
+}
+
+/// Returns the fields under the names of [`FIELDS`].
+fn parse_fields(line: &[u8]) -> Result<Map<String, Value>, String> {
+    let mut fields = match serde_json::from_slice(line) {
+        Ok(Value::Object(fields)) => fields,
+        Ok(_) => return Err("expected a JSON object; `jq -c '.[]'` splits an array".to_owned()),
+        Err(_) if str::from_utf8(line).is_err() => {
+            return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+        }
+        Err(error) if error.is_eof() => {
+            let advice = "each record must be on one line, as `jq -c .` writes it";
+            return Err(format!("invalid JSON: it ends early; {advice}"));
+        }
+        Err(error) => return Err(format!("invalid JSON at column {}", error.column())),
+    };
+    fields.retain(|name, _| !KCAT_IGNORED.contains(&name.as_str()));
+    for (synonym, name) in KCAT_NAMES {
+        let Some(value) = fields.remove(synonym) else { continue };
+        if value.is_object() {
+            return Err(format!("{synonym}: expected no object"));
+        }
+        if fields.insert(name.to_owned(), value).is_some() {
+            return Err(format!("{synonym} and {name} exclude each other"));
+        }
+    }
+    match fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
+        Some(unknown) => Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", "))),
+        None => Ok(fields),
+    }
+}
+
+/// Returns the JSON of a key or value that is an object, as `line` has it: a `Value` rounds numbers.
+fn take_payload(
+    fields: &mut Map<String, Value>,
+    name: &str,
+    line: &[u8],
+) -> Result<Option<String>, String> {
+    let Some(Value::Object(payload)) = fields.get(name) else { return Ok(None) };
+    if !payload.contains_key("encoding") {
+        return Err(format!(
+            "{name}: an object must be a payload with an encoding; to store the object itself, \
+             write it as a string, as `jq -c '.{name} |= tojson'` does"
+        ));
+    }
+    if fields.get(&format!("{name}Base64")).is_some_and(|exact| !exact.is_null()) {
+        return Err(format!("{name}: an object and {name}Base64 exclude each other"));
+    }
+    fields.remove(name);
+    let written: HashMap<String, &RawValue> =
+        serde_json::from_slice(line).map_err(|error| format!("invalid JSON: {error}"))?;
+    Ok(written.get(name).map(|json| json.get().to_owned()))
+}
+
+/// Reads the field `name`, or its Base64 form if that is not null. The two agree if the text is
+/// what `show` gives for the bytes.
+fn exact<T>(
+    object: &Value,
+    name: &str,
+    read: fn((&Value, Encoding)) -> Result<T, &'static str>,
+    show: fn(&T) -> Value,
+) -> Result<T, String> {
+    let invalid = |cause| format!("{name}: {cause}");
+    let text = read((&object[name], Encoding::Text)).map_err(invalid)?;
+    let base64 = &object[format!("{name}Base64")];
+    if base64.is_null() {
+        return Ok(text);
+    }
+    let exact = read((base64, Encoding::Base64)).map_err(invalid)?;
+    if object.get(name).is_some() && show(&text) != show(&exact) {
+        return Err(format!("{name} and {name}Base64 disagree; remove the one that is not meant"));
+    }
+    Ok(exact)
+}
+
+fn shown_bytes(bytes: &Option<Vec<u8>>) -> Value {
+    json!(text(bytes))
+}
+
+fn shown_headers(headers: &[Header]) -> Value {
+    headers.iter().map(|(name, value)| json!([name, text(value)])).collect()
 }
 
 fn integer(object: &Value, name: &str, min: i64, max: i64) -> Result<Option<i64>, String> {
@@ -152,15 +225,22 @@ fn bytes(field: (&Value, Encoding)) -> Result<Option<Vec<u8>>, &'static str> {
 
 fn headers((list, encoding): (&Value, Encoding)) -> Result<Vec<Header>, &'static str> {
     const EXPECTED: &str = "expected an array of [name, value] pairs";
-    let header = |pair: &Value| match pair.as_array().map(Vec::as_slice) {
-        Some([Value::String(name), value]) => Ok((name.clone(), bytes((value, encoding))?)),
-        _ => Err(EXPECTED),
+    let pairs: Vec<&[Value]> = match list {
+        Value::Null => Vec::new(),
+        // kcat writes names and values in turn.
+        Value::Array(items) if items.first().is_some_and(Value::is_string) => {
+            items.chunks(2).collect()
+        }
+        Value::Array(items) => {
+            items.iter().map(|pair| pair.as_array().map_or(&[][..], Vec::as_slice)).collect()
+        }
+        _ => return Err(EXPECTED),
     };
-    match list {
-        Value::Null => Ok(Vec::new()),
-        Value::Array(pairs) => pairs.iter().map(header).collect(),
+    let headers = pairs.into_iter().map(|pair| match pair {
+        [Value::String(name), value] => Ok((name.clone(), bytes((value, encoding))?)),
         _ => Err(EXPECTED),
-    }
+    });
+    headers.collect()
 }
 
 fn text(bytes: &Option<Vec<u8>>) -> Option<Cow<'_, str>> {
@@ -205,10 +285,24 @@ mod tests {
             let partition = Some(partition);
             let timestamp = Some(timestamp);
             let payloads = [None, None];
-            let expected = JsonRecord { partition, timestamp, key, value, headers, payloads };
+            let expected =
+                JsonRecord { partition, timestamp, key, value, headers, payloads, is_copy: true };
             prop_assert_eq!(decode(&line), Ok(expected));
             *at.get_mut(&mut line) = byte;
             let _ = decode(&line);
+        }
+    }
+
+    #[test]
+    fn other_spellings_give_the_same_record() {
+        let expected = decode(br#"{"timestamp":5,"key":"k","value":"v","headers":[["h",null]]}"#);
+        assert_eq!(expected.as_ref().unwrap().value.as_deref(), Some(&b"v"[..]));
+        for line in [
+            r#"{"tstype":"create","ts":5,"broker":1,"headers":["h",null],"key":"k","payload":"v"}"#,
+            r#"{"timestamp":5,"keyBase64":"aw==","value":"v","valueBase64":null,
+                "headers":[["h",null]],"headersBase64":null}"#,
+        ] {
+            assert_eq!(decode(line.as_bytes()), expected, "{line}");
         }
     }
 
@@ -217,7 +311,12 @@ mod tests {
         for (line, cause) in [
             ("{", "invalid JSON"),
             ("[]", "expected a JSON object"),
-            (r#"{"payload":"x"}"#, "unknown field \"payload\""),
+            (r#"{"body":"x"}"#, "unknown field \"body\""),
+            (r#"{"payload":"x","value":"y"}"#, "payload and value exclude each other"),
+            (r#"{"value":{"id":1}}"#, "value: an object must be a payload"),
+            (r#"{"value":"masked","valueBase64":"/w=="}"#, "value and valueBase64 disagree"),
+            (r#"{"key":null,"keyBase64":"/w=="}"#, "key and keyBase64 disagree"),
+            (r#"{"headers":[],"headersBase64":[["h","/w=="]]}"#, "headers and headersBase64"),
             (r#"{"value":7}"#, "value: expected a string or null"),
             (r#"{"keyBase64":"!"}"#, "key: invalid Base64"),
             (r#"{"partition":-1}"#, "partition: expected an integer"),

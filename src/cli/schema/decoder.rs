@@ -184,6 +184,11 @@ async fn render<'a>(
         Err(cause) => return Ok(Some(Err(cause.clone()))),
         Ok(known) => known,
     };
+    if part == RecordPart::Key
+        && let Err(cause) = framed.check_key(topic, &known.subject)
+    {
+        return Ok(Some(Err(cause)));
+    }
     Ok(Some(match known.schema.render(framed, notation, usize::MAX) {
         Ok(mut rendered) => {
             rendered.schema_id = Some(known.id);

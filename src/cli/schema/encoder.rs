@@ -19,15 +19,19 @@ use crate::record::json::JsonRecord;
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(crate) struct EncodeArguments {
+    /// Read keys and values in the JSON encoding of Avro or Protobuf, as `consume --decode` prints
+    /// them, and encode them by the latest schema of their subject
+    #[arg(long, conflicts_with_all = ["readable", "key_format", "value_format"])]
+    encode: bool,
     #[command(flatten)]
-    pub(crate) formats: FormatArguments,
+    formats: FormatArguments,
     #[command(flatten)]
     registry: RegistryArguments,
 }
 
 pub(crate) struct RecordEncoder {
     topic: String,
-    formats: FormatArguments,
+    arguments: EncodeArguments,
     /// Those of `--header`.
     headers: Vec<Header>,
     schemas: Schemas,
@@ -36,6 +40,20 @@ pub(crate) struct RecordEncoder {
 }
 
 impl EncodeArguments {
+    pub(crate) fn is_given(&self) -> bool {
+        self.encode || self.formats.is_given()
+    }
+
+    /// True if values are written as JSON or as numbers.
+    pub(crate) fn has_no_blank_values(&self) -> bool {
+        let format = self.format_of(RecordPart::Value);
+        !matches!(format, None | Some(PayloadFormat::Text | PayloadFormat::Base64))
+    }
+
+    fn format_of(&self, part: RecordPart) -> Option<PayloadFormat> {
+        self.formats.of(part).or(self.encode.then_some(PayloadFormat::Auto))
+    }
+
     pub(crate) fn encoder(
         &self,
         connection: &Connection,
@@ -44,7 +62,7 @@ impl EncodeArguments {
     ) -> RecordEncoder {
         RecordEncoder {
             topic: topic.to_owned(),
-            formats: self.formats.clone(),
+            arguments: self.clone(),
             headers: headers.to_vec(),
             schemas: Schemas::new(self.registry.client(connection)),
             latest: HashMap::new(),
@@ -82,7 +100,8 @@ impl RecordEncoder {
         part: RecordPart,
         text: &[u8],
     ) -> Result<Option<Payload>, String> {
-        let encoding = match self.formats.of(part) {
+        let encoding = match self.arguments.format_of(part) {
+            Some(PayloadFormat::Auto) => self.latest(part).await?.map(|_| Encoding::Schema),
             Some(PayloadFormat::Readable) => self.latest(part).await?.map(|_| Encoding::Readable),
             Some(PayloadFormat::Base64) => Some(Encoding::Base64),
             format => format.and_then(PayloadFormat::serializer),
@@ -90,7 +109,9 @@ impl RecordEncoder {
         let Some(encoding) = encoding else { return Ok(None) };
         let text = str::from_utf8(text).map_err(|_| "it is not UTF-8")?.trim();
         Ok(Some(match (encoding, RawValue::from_string(text.to_owned())) {
-            (Encoding::Readable, Err(error)) => return Err(format!("it is not JSON: {error}")),
+            (Encoding::Readable | Encoding::Schema, Err(error)) => {
+                return Err(format!("it is not JSON: {error}"));
+            }
             (Encoding::Base64, _) | (_, Err(_)) => Payload::string(encoding, text),
             (_, Ok(json)) => Payload::new(encoding, json),
         }))
@@ -102,7 +123,8 @@ impl RecordEncoder {
         payload: &Payload,
         headers: &[Header],
     ) -> Result<Vec<u8>, String> {
-        if payload.encoding != Encoding::Readable {
+        let is_standard = payload.encoding == Encoding::Schema && self.arguments.encode;
+        if payload.encoding != Encoding::Readable && !is_standard {
             return payload.to_bytes(None).map_err(|error| error.to_string());
         }
         let subject = part.subject_of(&self.topic);
@@ -114,7 +136,14 @@ impl RecordEncoder {
         let wanted = Wanted { id, subject, origin, purpose: Purpose::Produce { target } };
         let found = self.schemas.get(&wanted).await.map_err(|error| error.to_string())?;
         let schema = found.as_ref().map_err(String::clone)?.registered(part, headers);
-        payload.to_bytes(Some(schema)).map_err(|error| error.to_string())
+        if !is_standard {
+            return payload.to_bytes(Some(schema)).map_err(|error| error.to_string());
+        }
+        if part.unframe_owned(headers, &[]).is_some() {
+            return Err("its schema id is in a header, which only --readable supports".to_owned());
+        }
+        let body = schema.schema.encode(payload.data.get(), None);
+        Ok(SchemaId::Number(schema.id).frame(&body.map_err(|error| error.to_string())?))
     }
 
     async fn latest(&mut self, part: RecordPart) -> Result<Option<SchemaId>, String> {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use highwater_config::decode_text;
+use highwater_config::decode_commented_text;
 use highwater_env::{Disk, FileSystem};
 use highwater_gateway_schema::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
@@ -14,6 +14,27 @@ use super::client::escape;
 use super::{SharedArguments, version};
 use crate::CommandError;
 use crate::output::table::printable;
+
+/// The values of `type` that Avro has and JSON Schema has not.
+const AVRO_TYPES: [&str; 9] =
+    ["record", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
+
+/// A JSON Schema without any of these at its top accepts almost every value.
+const JSON_SCHEMA_KEYWORDS: [&str; 13] = [
+    "$schema",
+    "$ref",
+    "$defs",
+    "definitions",
+    "type",
+    "properties",
+    "items",
+    "required",
+    "enum",
+    "const",
+    "allOf",
+    "anyOf",
+    "oneOf",
+];
 
 #[derive(Debug, Args)]
 pub struct RegisterArguments {
@@ -47,7 +68,7 @@ struct SchemaArguments {
     subject: String,
     /// File with the schema; may be a pipe, such as /dev/stdin
     file: PathBuf,
-    /// Type of the schema (default: by the extension .avsc, .proto or .json)
+    /// Type of the schema (default: by the extension .avsc or .proto, or by what a .json file holds)
     #[arg(long = "type", value_name = "TYPE", value_enum, ignore_case = true)]
     schema_type: Option<SchemaType>,
     /// A schema that this one imports under NAME; may be repeated
@@ -58,7 +79,7 @@ struct SchemaArguments {
     normalize: bool,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum SchemaType {
     Avro,
     Protobuf,
@@ -117,16 +138,6 @@ pub(super) async fn check(
 
 impl SchemaArguments {
     fn request(&self) -> Result<Value, CommandError> {
-        let schema_type = match self.schema_type.or_else(|| type_by_extension(&self.file)) {
-            Some(SchemaType::Avro) => "AVRO",
-            Some(SchemaType::Protobuf) => "PROTOBUF",
-            Some(SchemaType::Json) => "JSON",
-            None => {
-                let cause =
-                    "the file's extension does not tell the type of the schema; give --type";
-                return Err(CommandError::Usage(cause.to_owned()));
-            }
-        };
         let unreadable = |cause: &dyn std::fmt::Display| {
             CommandError::Usage(format!("cannot read {}: {cause}", self.file.display()))
         };
@@ -134,17 +145,44 @@ impl SchemaArguments {
         let bytes = bytes
             .map_err(|error| unreadable(&error))?
             .ok_or_else(|| unreadable(&"no such file"))?;
-        let text = decode_text(&bytes).map_err(|error| unreadable(&error))?;
+        let text = decode_commented_text(&bytes).map_err(|error| unreadable(&error))?;
+        let schema_type = select_type(self.schema_type, &self.file, &text)
+            .map_err(|cause| CommandError::Usage(format!("{}: {cause}", self.file.display())))?;
+        let schema_type = match schema_type {
+            SchemaType::Avro => "AVRO",
+            SchemaType::Protobuf => "PROTOBUF",
+            SchemaType::Json => "JSON",
+        };
         Ok(json!({ "schemaType": schema_type, "schema": text, "references": self.references }))
     }
 }
 
-fn type_by_extension(file: &Path) -> Option<SchemaType> {
-    match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
-        "avsc" => Some(SchemaType::Avro),
-        "proto" => Some(SchemaType::Protobuf),
-        "json" => Some(SchemaType::Json),
-        _ => None,
+fn select_type(
+    given: Option<SchemaType>,
+    file: &Path,
+    text: &str,
+) -> Result<SchemaType, &'static str> {
+    let json: Value = serde_json::from_str(text).unwrap_or_default();
+    let has_keyword = JSON_SCHEMA_KEYWORDS.iter().any(|keyword| json.get(keyword).is_some());
+    if json.get("schema").is_some() && !has_keyword {
+        return Err(
+            "it is no schema, but has one in its member schema, as a request to a registry \
+                    does; extract it with `jq -r .schema`",
+        );
+    }
+    if let Some(given) = given {
+        return Ok(given);
+    }
+    let is_avro = json.is_array()
+        || json.is_string()
+        || json["type"].as_str().is_some_and(|name| AVRO_TYPES.contains(&name));
+    match file.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+        Some("avsc") => Ok(SchemaType::Avro),
+        Some("proto") => Ok(SchemaType::Protobuf),
+        Some("json") if is_avro => Ok(SchemaType::Avro),
+        Some("json") if has_keyword => Ok(SchemaType::Json),
+        Some("json") => Err("it is not evidently an Avro schema or a JSON Schema; give --type"),
+        _ => Err("the file's extension does not tell the type of the schema; give --type"),
     }
 }
 
@@ -153,4 +191,21 @@ fn reference(text: &str) -> Result<Value, &'static str> {
     let (name, (subject, number)) = parts.ok_or("expected NAME=SUBJECT:VERSION")?;
     let number: i32 = version(number)?.parse().unwrap_or(-1);
     Ok(json!({ "name": name, "subject": subject, "version": number }))
+}
+
+#[test]
+fn the_type_of_a_json_file_is_that_of_its_content() {
+    let file = Path::new("order.json");
+    for (text, expected) in [
+        (r#"{"type":"record","name":"Order","fields":[]}"#, Some(SchemaType::Avro)),
+        (r#"["null","string"]"#, Some(SchemaType::Avro)),
+        (r#"{"type":"object"}"#, Some(SchemaType::Json)),
+        (r#"{"count":3}"#, None),
+    ] {
+        assert_eq!(select_type(None, file, text).ok(), expected, "{text}");
+    }
+    for given in [None, Some(SchemaType::Json)] {
+        let refused = select_type(given, file, r#"{"schema":"{}","schemaType":"JSON"}"#);
+        assert!(refused.unwrap_err().contains("jq -r .schema"));
+    }
 }

@@ -49,6 +49,8 @@ pub(super) enum Purpose {
 
 pub(super) struct KnownSchema {
     pub(super) id: i32,
+    /// The one in which the registry has found the id. Older registries do not name it.
+    pub(super) subject: String,
     /// Such as `.lab`; `None` for the default context.
     pub(super) context: Option<String>,
     guid: Option<Guid>,
@@ -123,6 +125,7 @@ impl Schemas {
         };
         let guid = root["guid"].as_str().and_then(Guid::parse);
         let context = context_of(&root).map(String::from);
+        let subject = root["subject"].as_str().unwrap_or_default().to_owned();
         let mut path = vec![(String::new(), root)];
         loop {
             let (name, schema) = path.pop().expect("the root ends the loop");
@@ -135,7 +138,13 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema { id, context, guid, schema }));
+                    return Ok(parsed.map(|schema| KnownSchema {
+                        id,
+                        subject,
+                        context,
+                        guid,
+                        schema,
+                    }));
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;

@@ -158,3 +158,36 @@ fn the_commands_change_nothing_that_they_do_not_name() {
     run(&broker, "schema compatibility new --reset");
     assert_eq!(client.get("/config/new").error().0, 404);
 }
+
+fn produce(broker: &TestBroker, line: &str, input: &str) -> String {
+    run_command(&words(broker, line).iter().map(String::as_str).collect::<Vec<_>>(), input)
+}
+
+#[test]
+fn what_decode_prints_is_produced_by_encode_and_blank_lines_are_skipped() {
+    let (broker, client) = start(&[]);
+    let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2 });
+    id_of(&client, "t-value", &json!({ "schema": decimal.to_string() }));
+    assert_eq!(produce(&broker, "produce t --readable", "0.50\n\n"), "1 record to t\n");
+    let standard = run(&broker, "consume t --decode");
+    assert_eq!(standard, "\"2\"\n");
+    produce(&broker, "produce t --encode", &format!("{standard}\n"));
+    assert_eq!(run(&broker, "consume t --readable --grep 50"), "0.50\n0.50\n");
+}
+
+#[test]
+fn a_long_key_is_not_decoded_by_the_schema_of_another_subject() {
+    let (broker, client) = start(&[]);
+    let schema = json!({ "schema": "\"long\"" });
+    assert_eq!(id_of(&client, "other-value", &schema), 1);
+    // The bytes of the id 1, and of the Avro long -8257.
+    produce(&broker, "produce t -k : --key-format long", "25264385:x\n");
+    let shown_keys = || {
+        let line: Value = run(&broker, "consume t --readable --json").parse().unwrap();
+        let page = client.get("/api/v1/topics/t/search?format=readable").ok();
+        [line["key"]["data"].clone(), page["records"][0]["key"]["data"].clone()]
+    };
+    assert!(shown_keys().iter().all(Value::is_string));
+    assert_eq!(id_of(&client, "t-key", &schema), 1);
+    assert_eq!(shown_keys(), [-8257, -8257]);
+}
