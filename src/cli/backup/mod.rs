@@ -21,6 +21,7 @@ pub(super) mod restore;
 mod resume;
 mod rewind;
 mod schedule_indexes;
+mod selection;
 mod series;
 mod snapshot;
 mod stored_log;
@@ -95,16 +96,23 @@ pub struct BackupArguments {
         value_parser = clap::value_parser!(i32).range(1..=19)
     )]
     level: i32,
-    /// Timeout for finding a consistent snapshot of all logs
-    #[arg(long, visible_alias = "patience", value_name = "SECONDS", default_value_t = 30)]
-    snapshot_timeout: u64,
+    /// Timeout for finding a consistent snapshot of all logs; a plain number means seconds
+    #[arg(
+        long,
+        visible_alias = "patience",
+        value_name = "DURATION",
+        default_value = "30s",
+        value_parser = super::datetime::parse_timeout
+    )]
+    snapshot_timeout: Duration,
     /// Discard an interrupted backup and start over
     #[arg(long)]
     restart: bool,
-    /// Write the archive even if partition directories are missing
+    /// Write the archive even if partition directories are missing, and exit with 0 even if logs
+    /// are damaged
     #[arg(long)]
     incomplete: bool,
-    /// Exit with 1 if a log is damaged; the archive is still written
+    /// With --incomplete, still exit with 1 if a log is missing or damaged
     #[arg(long)]
     strict: bool,
     /// Add an archive that is named after its time to the directory ARCHIVE, and then delete all
@@ -196,7 +204,7 @@ fn report(
         true => note(&summary),
         false => writeln!(out, "{summary}")?,
     }
-    if arguments.strict && !manifest.problems.is_empty() {
+    if !manifest.problems.is_empty() && (arguments.strict || !arguments.incomplete) {
         let text = "the archive was written, but its source has missing or damaged logs";
         return Err(CommandError::Failed(text.to_owned()));
     }
@@ -284,7 +292,7 @@ fn stream(
 
 fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Plan, BackupError> {
     let mut snapshotter = Snapshotter::new(env, log_dirs);
-    let timeout = Duration::from_secs(arguments.snapshot_timeout);
+    let timeout = arguments.snapshot_timeout;
     let capture =
         snapshot::with_retries(env, timeout, || capture::capture(env, log_dirs, &mut snapshotter))?;
     if !capture.missing.is_empty() && !arguments.incomplete {

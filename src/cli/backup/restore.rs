@@ -22,6 +22,7 @@ use zstd::stream::read::Decoder;
 use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compaction};
 use super::manifest::{self, Manifest, Member};
 use super::rewind::{RestorePoint, RewindError, RewindSummary, metadata_directory, rewind};
+use super::selection::select;
 use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 use crate::CommandError;
@@ -54,7 +55,8 @@ Examples:
   # run a broker on the result; Apache Kafka can start on it too
   highwater --data-dir /new")]
 pub struct RestoreArguments {
-    /// Archive written by `highwater backup`
+    /// Archive written by `highwater backup`. For a directory of `backup --keep`, the newest
+    /// archive is used, or with --at the oldest that covers that time
     #[arg(value_name = "ARCHIVE")]
     archive: PathBuf,
     /// Log directory to restore into; repeat for each log directory in the archive. It must be
@@ -65,8 +67,9 @@ pub struct RestoreArguments {
     /// discarding later records and metadata changes
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     at: Option<Timestamp>,
-    /// With --at, continue even if the archive no longer has all data from that time
-    #[arg(long, requires = "at")]
+    /// Succeed even if the archive has missing or damaged logs or, with --at, no longer has all
+    /// data from that time
+    #[arg(long)]
     incomplete: bool,
     /// Verify the checksums of the archive without restoring it
     #[arg(long, conflicts_with_all = ["data_dir", "at"])]
@@ -107,6 +110,9 @@ pub(crate) fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(
         return Err(CommandError::Usage(text.to_owned()));
     }
     let env = Env::system();
+    let archive =
+        select(env.files.as_ref(), &arguments.archive, arguments.at, arguments.incomplete)?;
+    let arguments = &RestoreArguments { archive, ..arguments.clone() };
     let (manifest, rewound) =
         restore(&env, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
     warn_about_problems(&manifest);
@@ -115,12 +121,25 @@ pub(crate) fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(
     let destination =
         if arguments.check { arguments.archive.display().to_string() } else { places.join(", ") };
     writeln!(out, "{destination}: {}, node.id={}", summary(&manifest), manifest.node_id)?;
-    match (arguments.at, rewound) {
-        (Some(at), Some(rewound)) => {
-            write_rewind_summary(at, &rewound, out).map_err(CommandError::from)
-        }
-        _ => Ok(()),
+    if let Some((at, rewound)) = arguments.at.zip(rewound) {
+        write_rewind_summary(at, &rewound, out)?;
     }
+    if manifest.problems.is_empty() || arguments.incomplete {
+        return Ok(());
+    }
+    let outcome = if arguments.check { "is intact" } else { "was restored" };
+    Err(CommandError::Failed(format!(
+        "the archive {outcome}, but its source had missing or damaged logs; --incomplete accepts that"
+    )))
+}
+
+/// Restores an archive of one log directory, with the defaults of the command.
+pub(crate) fn restore_into(archive: &Path, directory: &Path) -> Result<(), CommandError> {
+    let archive = archive.to_owned();
+    let data_dir = vec![directory.to_owned()];
+    let arguments =
+        RestoreArguments { archive, data_dir, at: None, incomplete: false, check: false };
+    run(&arguments, &mut io::sink())
 }
 
 fn write_rewind_summary(

@@ -43,9 +43,10 @@ pub(crate) struct DevArguments {
     /// Create a topic; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     topics: Vec<Topic>,
-    /// Start with a temporary copy of the data directory of a stopped node
+    /// Start with a temporary copy of the data directory of a stopped node, or with the content of
+    /// an archive of `highwater backup`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["brokers", "advertise"])]
-    from_dir: Option<PathBuf>,
+    pub(super) from_dir: Option<PathBuf>,
     /// Advertise only the APIs and versions of this release of Kafka, such as 2.8
     #[arg(long, value_name = "RELEASE")]
     as_version: Option<String>,

@@ -28,6 +28,7 @@ pub(super) use self::arguments::DevArguments;
 use self::ready_file::{Readers, ReadyFile};
 use self::signals::ExitSignals;
 use super::CommandError;
+use super::backup::restore::restore_into;
 use super::output::table::printable;
 use super::serve::announce::write_line;
 use super::serve::container::AddressFile;
@@ -49,7 +50,7 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let path = arguments.ready_file.as_deref().filter(|path| !is_standard_output(path));
     let ready_file = path.map(ReadyFile::claim).transpose()?;
     let controls = bind_controls(&arguments.control).await?;
-    let cluster = Arc::new(arguments.broker().launch(arguments.brokers())?);
+    let cluster = Arc::new(launch(arguments)?);
     let control_url = serve_controls(controls, Arc::clone(&cluster));
     if let Some(file) = &ready_file {
         let readers = cluster.command_config().map_or(Readers::Default, |_| Readers::Owner);
@@ -62,6 +63,15 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     // The runtime would wait for the controls in progress.
     cluster.discard_brokers();
     code
+}
+
+fn launch(arguments: &DevArguments) -> Result<TestCluster, CommandError> {
+    let Some(archive) = arguments.from_dir.as_deref().filter(|path| path.is_file()) else {
+        return Ok(arguments.broker().launch(arguments.brokers())?);
+    };
+    let restored = tempfile::tempdir().map_err(BrokerError::system("create a directory"))?;
+    restore_into(archive, restored.path())?;
+    Ok(arguments.broker().from_dir(restored.path()).launch(arguments.brokers())?)
 }
 
 async fn wait_for_exit(

@@ -59,7 +59,7 @@ fn replace_by_restore(broker: &TestBroker, flags: &[&str]) {
     let backup = highwater(&["backup", archive, "--incomplete", "--data-dir"], broker.data_dir());
     assert!(backup.status.success(), "{backup:?}");
     fs::remove_dir_all(broker.data_dir()).unwrap();
-    let words = [&["restore", archive], flags, &["--data-dir"]].concat();
+    let words = [&["restore", archive, "--incomplete"], flags, &["--data-dir"]].concat();
     let restore = highwater(&words, broker.data_dir());
     assert!(restore.status.success(), "{restore:?}");
 }
@@ -138,6 +138,6 @@ fn a_restored_topic_without_its_records_continues_above_the_positions_of_its_gro
     let deleted = highwater(&delete, Path::new(broker.bootstrap_servers()));
     assert!(deleted.status.success(), "{deleted:?}");
     broker.stop().unwrap();
-    replace_by_restore(&broker, &["--at", &at, "--incomplete"]);
+    replace_by_restore(&broker, &["--at", &at]);
     assert!(repair(&broker, &[]) >= RECORDS);
 }

@@ -127,8 +127,12 @@ fn a_restore_to_a_time_at_which_a_deleted_record_awaited_its_dead_letter_is_refu
     while !output(&trim).status.success() {
         assert!(started.elapsed() < TIMEOUT, "the record cannot be deleted");
     }
-    broker.stop();
     back_up("after");
+    run("dlq redrive g");
+    back_up("redriven");
+    run("dlq purge g --redriven");
+    broker.stop();
+    back_up("purged");
 
     let restore = |archive: &str, target: &str, at: &str| {
         output(&format!("restore {} --data-dir {} --at {at}", path(archive), path(target)))
@@ -139,6 +143,10 @@ fn a_restore_to_a_time_at_which_a_deleted_record_awaited_its_dead_letter_is_refu
     assert!(error.contains("jobs-0: 1 records, from offset 0 on, were waiting"), "{error}");
     assert!(restore("after", "b", &written).status.success());
     assert!(restore("before", "c", &waiting).status.success());
+    assert!(restore("redriven", "d", &written).status.success());
+    let refused = restore("purged", "e", &written);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && error.contains("waiting for a redrive"), "{error}");
 }
 
 fn accept_one_by_one(connection: &mut Connection, member: &mut ShareMember, batches: i64) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_coordinator::transactions::{self, Transaction, TransactionState};
 use highwater_metadata::Image;
@@ -13,6 +14,9 @@ use highwater_types::{
 
 use super::point::{Decision, Ongoing};
 use crate::backup::stored_log::{OpenTransaction, RestoredLog, for_each_record};
+
+/// By the consumer group of the redrive, and the partition.
+pub(in crate::backup) type RedrivePositions = BTreeMap<(String, TopicPartition), Offset>;
 
 /// The committed offsets and transactions at the restore point.
 #[derive(Debug, Default)]
@@ -56,6 +60,13 @@ impl Coordinators {
                 None => self.commits.remove(&key),
             };
         })
+    }
+
+    /// How far each redrive has come in the partitions of its dead-letter topic.
+    pub fn redrive_positions(&self) -> RedrivePositions {
+        let commits = self.commits.iter();
+        let redrives = commits.filter(|((group, _), _)| group.starts_with(REDRIVE_GROUP_PREFIX));
+        redrives.map(|(key, offset)| (key.clone(), *offset)).collect()
     }
 
     pub fn add_delivered(&mut self, ends: impl Iterator<Item = (TopicPartition, Offset)>) {

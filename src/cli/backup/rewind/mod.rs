@@ -17,6 +17,7 @@ mod compaction;
 mod coordinators;
 mod moved_records;
 mod point;
+mod purged_letters;
 mod share_state;
 mod waiting_letters;
 
@@ -340,7 +341,9 @@ impl<'a> Rewinder<'a> {
             coordinators.read_transactions(&log).map_err(failed(&kept.directory))?;
         }
         let constraints = coordinators.constraints();
+        let mut latest = Coordinators::default();
         for kept in logs.iter().filter(|kept| kept.role == Role::Groups) {
+            latest.read_groups(&self.find(kept)?, image).map_err(failed(&kept.directory))?;
             let log = self.truncate(kept, &constraints)?;
             coordinators.read_groups(&log, image).map_err(failed(&kept.directory))?;
         }
@@ -353,6 +356,11 @@ impl<'a> Rewinder<'a> {
             self.finalize(kept, &log, image, &constraints).map_err(failed(&kept.directory))?;
         }
         self.summary.missing.extend(self.moved_records.messages());
+        self.summary.missing.extend(purged_letters::messages(
+            &coordinators.redrive_positions(),
+            &latest.redrive_positions(),
+            &logs.iter().map(|kept| (&kept.name, kept.log_start)).collect(),
+        ));
         Ok(constraints)
     }
 

@@ -49,6 +49,10 @@ impl Case {
     fn restore(&self) -> Vec<&str> {
         vec!["restore", text(&self.archive), "--data-dir", text(&self.restored)]
     }
+
+    fn restore_incomplete(&self) -> Vec<&str> {
+        [self.restore(), vec!["--incomplete"]].concat()
+    }
 }
 
 /// Runs the binary after a shell command that sets a limit.
@@ -71,8 +75,9 @@ fn more_segments_than_descriptors_are_backed_up_and_restored() {
 async fn a_formerly_compacted_topic_keeps_the_segments_after_its_offset_gaps() {
     let case = Case::new();
     [100, 200].into_iter().for_each(|base| case.add_segment(base));
-    succeed(&case.backup(&[]));
-    succeed(&case.restore());
+    // Without a cleaner checkpoint, nothing tells these gaps from a loss.
+    succeed(&case.backup(&["--incomplete"]));
+    succeed(&case.restore_incomplete());
     let running = serving::serve(&case.restored).await;
     assert_eq!(serving::open_all(&running), [""; 0]);
     running.stop().await.expect("a clean shutdown");
@@ -90,7 +95,7 @@ fn a_gap_is_a_loss_only_above_the_offset_that_the_cleaner_has_reached() {
         [100, 200].into_iter().for_each(|base| case.add_segment(base));
         let checkpoint = case.golden.directory("cleaner-offset-checkpoint");
         fs::write(checkpoint, format!("0\n1\nplain 0 {cleaned_to}\n")).expect("written");
-        let report = succeed(&case.backup(&[]));
+        let report = succeed(&case.backup(&["--incomplete"]));
         assert_eq!(report.contains("offsets 101 to 199 are missing"), is_lost, "{report}");
         assert!(!report.contains("to 99 are missing"), "{report}");
     }
@@ -107,8 +112,8 @@ fn a_zeroed_sector_in_a_restored_log_is_damage_rather_than_a_torn_tail() {
         if !is_last {
             case.add_segment(12);
         }
-        succeed(&case.backup(&[]));
-        succeed(&case.restore());
+        assert!(fail(&case.backup(&[])).contains("the archive was written"));
+        assert!(fail(&case.restore()).contains("the archive was restored"));
         let report = highwater(&["repair", text(&case.restored)]).stdout;
         let report = String::from_utf8(report).expect("UTF-8");
         assert!(report.contains("plain-0") && report.contains("Damaged logs: 1."), "{report}");
@@ -119,7 +124,7 @@ fn a_zeroed_sector_in_a_restored_log_is_damage_rather_than_a_torn_tail() {
 fn an_archive_that_records_a_lost_end_restores_a_log_that_needs_a_repair() {
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-lost-end-v2.tar.zst");
     let data = TempDir::new().expect("a directory");
-    succeed(&["restore", archive, "--data-dir", text(data.path())]);
+    succeed(&["restore", archive, "--incomplete", "--data-dir", text(data.path())]);
     let report =
         String::from_utf8(highwater(&["repair", text(data.path())]).stdout).expect("UTF-8");
     assert!(report.contains("offsets 2 to 2 are missing"), "{report}");
@@ -152,7 +157,7 @@ fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
     let message = fail(&case.backup(&[]));
     assert!(message.contains("1 partition") && message.contains("three-1"), "{message}");
     assert!(message.contains("--incomplete") && !case.archive.exists(), "{message}");
-    for arguments in [case.backup(&["--incomplete"]), case.restore()] {
+    for arguments in [case.backup(&["--incomplete"]), case.restore_incomplete()] {
         let message = succeed(&arguments);
         assert!(message.contains("three-1: the partition directory is missing"), "{message}");
     }
@@ -197,7 +202,7 @@ fn a_lost_log_is_missing_although_its_move_had_begun() {
     let message = succeed(&case.backup(&["--incomplete", "--data-dir", text(&other)]));
     assert!(message.contains("three-1: the partition directory is missing"), "{message}");
     let second = case.work.path().join("second");
-    succeed(&[&case.restore()[..], &["--data-dir", text(&second)]].concat());
+    succeed(&[&case.restore_incomplete()[..], &["--data-dir", text(&second)]].concat());
     let report = highwater(&["repair", text(&case.restored), text(&second), WITH_ACLS]).stdout;
     let report = String::from_utf8(report).expect("UTF-8");
     assert!(report.contains("three-1") && report.contains("Damaged logs: 1."), "{report}");
@@ -233,7 +238,7 @@ fn damaged_logs_are_copied_unchanged_and_reported() {
     let strict = highwater(&case.backup(&["--strict"]));
     assert_eq!(strict.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&strict.stdout).contains("INCOMPLETE: 3 files"));
-    for message in [String::from_utf8(strict.stderr).expect("UTF-8"), succeed(&case.restore())] {
+    for message in [String::from_utf8(strict.stderr).expect("UTF-8"), fail(&case.restore())] {
         assert!(
             message.contains(&format!("plain-0/{FIRST_SEGMENT}: invalid batch at byte 0")),
             "{message}"
@@ -264,7 +269,7 @@ fn the_log_of_a_deleted_topic_is_left_out_with_its_log_start_offset() {
     let path = case.golden.directory("trimmed-0").join("partition.metadata");
     fs::write(path, other_topic).expect("written");
     succeed(&case.backup(&["--incomplete"]));
-    succeed(&case.restore());
+    succeed(&case.restore_incomplete());
     assert!(!case.restored.join("trimmed-0").exists());
     let starts = fs::read_to_string(case.restored.join(LOG_STARTS)).expect("the path exists");
     assert_eq!(starts, "0\n1\ncompact-delete 0 5\n");
@@ -335,6 +340,12 @@ fn a_series_keeps_the_newest_archives_and_incomplete_ones_displace_none() {
     }
     assert_eq!(names("Z.tar.zst"), complete);
     assert_eq!(names(".incomplete.tar.zst").len(), 2);
+
+    assert!(fail(&case.restore()).contains(".incomplete.tar.zst has missing or damaged logs"));
+    for name in names(".incomplete.tar.zst") {
+        fs::remove_file(case.archive.join(name)).unwrap();
+    }
+    assert!(succeed(&case.restore()).contains(complete.last().unwrap()));
 }
 
 #[test]

@@ -69,3 +69,12 @@ fn a_misconfigured_client_causes_one_log_line_with_the_remedy() {
     }
     assert_eq!(log.lines().count(), 3, "{log}");
 }
+
+#[test]
+fn a_test_broker_starts_from_an_archive() {
+    let broker = highwater::testing::TestBroker::builder().topic("archived", 1).start().unwrap();
+    let shell = Shell::offline();
+    shell.succeed(&format!("highwater backup a --data-dir {}", broker.data_dir().display()));
+    let printed = shell.succeed("highwater dev --from-dir a -- highwater topic list");
+    assert!(printed.contains("archived  1 partition"), "{printed}");
+}
