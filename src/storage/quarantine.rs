@@ -13,7 +13,7 @@ use highwater_observe::warn;
 
 use super::NAME_LENGTH_MAX;
 
-const PREFIX: &str = "highwater-cut.";
+pub(crate) const PREFIX: &str = "highwater-cut.";
 const COPY_BYTES: u64 = 1 << 20;
 
 /// Copies `bytes` of the segment file at `path` and syncs the copy. Returns the path of the copy,

@@ -62,11 +62,11 @@ pub struct MissingLog {
 
 impl MissingLog {
     /// Abandons the lost records and creates a log that continues at `next_offset`. No broker may
-    /// be running on the directory. Blocks.
+    /// be running on the directory. Returns the files with what the journal had of them. Blocks.
     ///
     /// Empty batches cover the lost offsets. If the log started at `next_offset` instead, the
     /// positions of groups would be out of range, and most clients then skip to its end.
-    pub fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<()> {
+    pub fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<Vec<PathBuf>> {
         if next_offset < self.known_end {
             let text = format!("offsets below {} were already assigned", self.known_end);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -78,11 +78,12 @@ impl MissingLog {
             points.insert(self.name.clone(), next_offset);
             Checkpoint::RecoveryPoint.write_in(files, parent, &points)?;
         }
-        held::discard(files, parent, (self.topic_id, self.name.partition))?;
+        let saved = held::save(files, parent, (self.topic_id, self.name.partition))?;
         files.sync_dir(parent)?;
         self.create_empty(files, next_offset.plus(-COVERED_OFFSETS_MAX).max(Offset::ZERO))?;
         files.sync_dir(parent)?;
-        cover_up_to(files, &self.path, next_offset)
+        cover_up_to(files, &self.path, next_offset)?;
+        Ok(saved)
     }
 
     fn create_empty(&self, files: &dyn FileSystem, base_offset: Offset) -> io::Result<()> {

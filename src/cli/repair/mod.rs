@@ -9,6 +9,7 @@ mod partitions;
 mod schedules;
 mod transactions;
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -93,6 +94,8 @@ struct Repair<'a> {
     out: &'a mut dyn Write,
     damaged: usize,
     repaired: usize,
+    /// The partitions that are known to be offline, and are not selected.
+    other_offline: BTreeSet<String>,
 }
 
 pub(super) fn run(
@@ -118,7 +121,16 @@ pub(super) fn run(
     };
     let _locks = lock_all(&files, &settings)?;
     let env = Env::system();
-    let mut repair = Repair { arguments, settings, files, env, out, damaged: 0, repaired: 0 };
+    let mut repair = Repair {
+        arguments,
+        settings,
+        files,
+        env,
+        out,
+        damaged: 0,
+        repaired: 0,
+        other_offline: BTreeSet::new(),
+    };
     repair.repair_all()
 }
 
@@ -153,10 +165,20 @@ impl Repair<'_> {
         if self.repair_metadata_log()? {
             self.repair_partitions()?;
         }
+        if !self.other_offline.is_empty() {
+            let names = Vec::from_iter(self.other_offline.iter().map(String::as_str)).join(", ");
+            self.print_line(&format!("Not examined, but known to be offline: {names}."))?;
+        }
         let damaged = self.damaged;
         let repaired = self.repaired;
         match (damaged, self.arguments.execute) {
-            (0, _) => self.print_line("No damage was found. Nothing was changed."),
+            (0, _) if self.arguments.partitions.is_empty() => {
+                self.print_line("No damage was found. Nothing was changed.")
+            }
+            (0, _) => self.print_line(&format!(
+                "No damage was found in {}; no other log was examined. Nothing was changed.",
+                self.arguments.partitions.join(", ")
+            )),
             (_, false) => self.print_line(&format!(
                 "Damaged logs: {damaged}. This was a dry run and nothing was changed: add \
                  --execute and one of the options above."

@@ -46,6 +46,9 @@ impl Strategy {
 impl Repair<'_> {
     pub(super) fn repair_partitions(&mut self) -> Result<(), CommandError> {
         let Logs { broker, mut stored, mut missing, mut unavailable } = self.list_logs()?;
+        let offline = missing.iter().map(|log| log.name.to_string());
+        let offline = offline.chain(unavailable.iter().map(|(name, _)| name.clone()));
+        self.other_offline = offline.filter(|name| !self.arguments.selects(name)).collect();
         unavailable.retain(|(name, _)| self.arguments.selects(name));
         stored.retain(|log| self.arguments.selects(&log.name.to_string()));
         missing.retain(|log| self.arguments.selects(&log.name.to_string()));
@@ -361,9 +364,11 @@ impl Repair<'_> {
             (true, true) => {
                 let requested = self.request_reconciliation(&log.name);
                 let reset = requested.and_then(|()| log.reset(self.files.as_ref(), next));
-                let reset =
-                    reset.and_then(|()| self.unlist_segments(log.topic_id, &log.name, &log.path));
-                self.finish_log(reset.map(|()| Vec::new())).map(drop)
+                let saved = reset.and_then(|saved| {
+                    self.unlist_segments(log.topic_id, &log.name, &log.path)?;
+                    Ok(saved)
+                });
+                self.finish_log(saved).map(drop)
             }
             (true, false) => self.print_line("  not repaired: use --recreate"),
         }

@@ -20,6 +20,7 @@ use super::format::{
 };
 use super::reader::name_with_len;
 use super::{JournalReader, JournaledBatch};
+use crate::quarantine;
 
 pub(super) const PREFIX: &str = "highwater-journal.held.";
 /// A file has this name until it is complete.
@@ -91,6 +92,23 @@ pub fn discard(
         .iter()
         .filter(|path| log_of(path) == Some(log))
         .try_for_each(|path| files.remove_file(path))
+}
+
+/// Takes the held batches of a log out of the journal, and returns the `highwater-cut.*` files that
+/// now have them. The caller syncs the directory. Blocks.
+pub fn save(
+    files: &dyn FileSystem,
+    directory: &Path,
+    log: (TopicId, PartitionIndex),
+) -> io::Result<Vec<PathBuf>> {
+    let mut saved = Vec::new();
+    for path in list(files, directory)?.iter().filter(|path| log_of(path) == Some(log)) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let target = directory.join(format!("{}{name}", quarantine::PREFIX));
+        files.rename(path, &target)?;
+        saved.push(target);
+    }
+    Ok(saved)
 }
 
 pub(super) fn log_of(path: &Path) -> Option<(TopicId, PartitionIndex)> {

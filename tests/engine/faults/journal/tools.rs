@@ -151,8 +151,10 @@ async fn a_recreated_log_gets_none_of_the_held_batches() {
     node.start().stop().await;
     assert_eq!(node.names("highwater-journal.held.").len(), 1);
     let repair = ["repair", "--recreate", "--execute", "-p", "t-0", "--next-offset", "0"];
-    command(&node, &repair).await.unwrap();
+    let report = command(&node, &repair).await.unwrap();
+    assert!(report.contains("/highwater-cut.highwater-journal.held."), "{report}");
     assert_eq!(served(&node).await, [""; 0]);
+    assert_eq!(node.names("highwater-cut.highwater-journal.held.").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,10 +169,10 @@ async fn a_log_that_is_restored_without_its_held_batches_needs_a_repair() {
     let lock = Disk.lock(&node.path().join(".lock")).unwrap();
     set_boot_mark(&node);
     let archive = scratch.path().join("a.tar.zst").display().to_string();
-    command(&node, &["backup", &archive, "--data-dir"]).await.unwrap();
+    command(&node, &["backup", &archive, "--incomplete", "--data-dir"]).await.unwrap();
     drop(lock);
     let restored = Node::new();
-    command(&restored, &["restore", &archive, "--data-dir"]).await.unwrap();
+    command(&restored, &["restore", &archive, "--incomplete", "--data-dir"]).await.unwrap();
     let report = command(&restored, &["repair", "--recreate", "--execute"]).await.unwrap();
     assert!(report.contains("the next record gets offset 100000001"), "{report}");
     assert_eq!(served(&restored).await, [""; 0]);
