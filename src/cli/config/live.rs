@@ -15,6 +15,8 @@ use crate::connect::ConnectionArguments;
 use crate::output::format::OutputArguments;
 use crate::output::table::printable;
 
+const LOG_LEVEL: &str = "highwater.log.level";
+
 #[derive(Debug, Args)]
 pub struct GetArguments {
     #[command(flatten)]
@@ -133,12 +135,28 @@ impl Target {
         changes: Vec<ConfigChange>,
         out: &mut dyn Write,
     ) -> Result<(), CommandError> {
+        if let [ConfigChange::Set(key, level)] = changes.as_slice()
+            && key == LOG_LEVEL
+        {
+            return self.set_log_level(level, out).await;
+        }
         let resource = match self.node {
             Some(node) if self.loggers => ConfigResource::BrokerLogger(node),
             Some(node) => ConfigResource::Broker(node),
             None => ConfigResource::ClusterDefault,
         };
         change(&mut self.address.cluster().await?, resource, &changes, out).await
+    }
+
+    /// The setting is read at startup. While a broker runs, it is the level of the root logger.
+    async fn set_log_level(&self, level: &str, out: &mut dyn Write) -> Result<(), CommandError> {
+        let mut cluster = self.address.cluster().await?;
+        let root = [ConfigChange::Set("root".to_owned(), level.to_ascii_uppercase())];
+        for node in self.node.map_or_else(|| cluster.broker_ids(), |node| vec![node]) {
+            cluster.alter_configs(ConfigResource::BrokerLogger(node), &root).await?;
+            writeln!(out, "set {LOG_LEVEL} for broker {node}, until it restarts")?;
+        }
+        Ok(())
     }
 }
 
