@@ -7,6 +7,7 @@ use highwater_types::PartitionIndex;
 
 use super::template::Template;
 use crate::CommandError;
+use crate::datetime::format_timestamp;
 use crate::output::format::Format;
 use crate::record::{self, Record};
 
@@ -45,6 +46,9 @@ pub struct LineFormat {
     /// keyBase64, valueBase64 and headersBase64
     #[arg(long)]
     json: bool,
+    /// Print keys and values in hexadecimal
+    #[arg(long, conflicts_with_all = ["json", "output"])]
+    hex: bool,
 }
 
 /// A field of a record.
@@ -52,6 +56,10 @@ pub struct LineFormat {
 pub enum Column {
     /// Milliseconds since the Unix epoch
     Timestamp,
+    /// The timestamp in ISO 8601, in UTC
+    Time,
+    /// Topic name
+    Topic,
     /// Partition number
     Partition,
     /// Record offset
@@ -85,6 +93,8 @@ impl LineFormat {
         partition: PartitionIndex,
         record: &Record,
     ) -> io::Result<()> {
+        let in_hex = self.hex.then(|| to_hex(record));
+        let record = in_hex.as_ref().unwrap_or(record);
         if let Some(template) = &self.format {
             let null = self.null.as_deref().unwrap_or_default();
             return template.write(out, topic, partition, record, null.as_bytes());
@@ -93,7 +103,7 @@ impl LineFormat {
             return writeln!(out, "{}", record::json::encode(topic, partition, record));
         }
         for column in &self.print {
-            self.write_column(*column, out, partition, record)?;
+            self.write_column(*column, out, topic, partition, record)?;
             out.write_all(self.separator.as_bytes())?;
         }
         out.write_all(self.or_null(record.value.as_deref()))?;
@@ -104,11 +114,14 @@ impl LineFormat {
         &self,
         column: Column,
         out: &mut dyn Write,
+        topic: &str,
         partition: PartitionIndex,
         record: &Record,
     ) -> io::Result<()> {
         match column {
             Column::Timestamp => write!(out, "{}", record.timestamp),
+            Column::Time => write!(out, "{}", format_timestamp(record.timestamp)),
+            Column::Topic => write!(out, "{topic}"),
             Column::Partition => write!(out, "{partition}"),
             Column::Offset => write!(out, "{}", record.offset),
             Column::Key => out.write_all(self.or_null(record.key.as_deref())),
@@ -119,6 +132,20 @@ impl LineFormat {
     fn or_null<'a>(&'a self, bytes: Option<&'a [u8]>) -> &'a [u8] {
         bytes.unwrap_or(self.null.as_deref().unwrap_or("null").as_bytes())
     }
+}
+
+fn to_hex(record: &Record) -> Record {
+    Record {
+        key: record.key.as_deref().map(hex_digits),
+        value: record.value.as_deref().map(hex_digits),
+        headers: record.headers.clone(),
+        ..*record
+    }
+}
+
+fn hex_digits(bytes: &[u8]) -> Vec<u8> {
+    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    halves.map(|half| b"0123456789abcdef"[usize::from(half)]).collect()
 }
 
 #[cfg(test)]
@@ -149,6 +176,7 @@ mod tests {
             format: None,
             output: None,
             json,
+            hex: false,
         }
     }
 

@@ -3,11 +3,12 @@
 //! `--group`, the group assigns the partitions and keeps the positions.
 
 pub(super) mod consumer;
+mod filter;
 mod format;
 mod printer;
 mod template;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use self::consumer::{
     ConsumerOptions, GroupOptions, OffsetRange, OnSignal, Source, StartPosition, decode,
     offset_ranges, select_partitions,
 };
+use self::filter::RecordFilter;
 pub(super) use self::format::LineFormat;
 use self::printer::Printer;
 use self::template::Template;
@@ -45,6 +47,9 @@ Examples:
   highwater consume orders --from @15m
   highwater consume orders --partition 0 --from 4711 --max 1 \\
     --print key,offset,headers
+  # search one day in two topics
+  highwater consume orders returns --from 2026-05-01 --until 2026-05-02 \\
+    --grep lamp --print topic,time
   highwater consume orders --json | jq .value
   # Avro, Protobuf and JSON Schema records as JSON
   highwater consume orders --readable
@@ -53,8 +58,9 @@ Examples:
   # what the group has not read yet, sharing partitions with its members
   highwater consume orders --group shipping --follow")]
 pub struct ConsumeArguments {
-    /// Topic to read
-    topic: String,
+    /// Topics to read
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
     /// Read only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N")]
     partitions: Vec<i32>,
@@ -63,6 +69,15 @@ pub struct ConsumeArguments {
     /// such as 15m, 2h, 7d or PT15M. With --group, only for partitions without a committed offset
     #[arg(long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true)]
     from: StartPosition,
+    /// End position, exclusive, in the forms of --from. With a time or an age, all records with an
+    /// earlier timestamp are printed, also those that arrived late
+    #[arg(
+        long,
+        value_name = "POSITION",
+        allow_hyphen_values = true,
+        conflicts_with_all = ["follow", "group"]
+    )]
+    until: Option<StartPosition>,
     /// Short for --format if the value contains %, and otherwise for --from
     #[arg(
         short = 'f',
@@ -96,6 +111,8 @@ pub struct ConsumeArguments {
     /// Keep waiting for new records, and reconnect if the broker restarts
     #[arg(long, short = 'F')]
     follow: bool,
+    #[command(flatten)]
+    filter: RecordFilter,
     #[command(flatten)]
     format: LineFormat,
     #[cfg(feature = "gateway")]
@@ -147,29 +164,31 @@ pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(
             PositionOrTemplate::Template(template) => arguments.format.set_template(template)?,
         }
     }
+    let mut seen = BTreeSet::new();
+    arguments.topics.retain(|topic| seen.insert(topic.clone()));
+    // An age must not move while the partitions are read.
+    arguments.until = arguments.until.map(|until| until.time().map_or(until, StartPosition::Time));
     connect::run(consume(&arguments, out))
 }
 
 /// Writes the requested records to `out`.
 async fn consume(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let connection = arguments.address.resolve()?;
-    let mut printer = Printer::new(&arguments.format, arguments.max, out);
+    let mut printer = Printer::new(&arguments.format, &arguments.filter, arguments.max, out);
     #[cfg(feature = "gateway")]
     printer.decode_with(arguments.decode.decoder(&connection)?);
     let mut cluster = connection.cluster().await?;
-    let described = cluster.describe(Topics::Named(&[&arguments.topic])).await?;
+    let mut ranges = Vec::new();
+    for topic in &arguments.topics {
+        let of_topic = ranges_of(&mut cluster, arguments, topic).await?;
+        ranges.extend(of_topic.into_iter().map(|range| (topic, range)));
+    }
     let (source, on_signal) = match &arguments.group {
         Some(id) => (Source::Group(group_options(arguments, id)), OnSignal::Stop),
         None => {
-            let topic = &arguments.topic;
-            let isolation = arguments.isolation.level();
-            let partitions = select_partitions(&described, topic, &arguments.partitions)?;
-            let ranges =
-                offset_ranges(&mut cluster, topic, &partitions, arguments.from, isolation).await?;
-            check_start(arguments, &ranges)?;
             let mut positions = BTreeMap::new();
-            for range in &ranges {
-                let next = catch_up(&mut cluster, arguments, &mut printer, range).await?;
+            for (topic, range) in ranges {
+                let next = catch_up(&mut cluster, arguments, &mut printer, topic, &range).await?;
                 positions.insert((topic.clone(), range.partition), next);
             }
             (Source::Positions(positions), OnSignal::Terminate)
@@ -182,21 +201,51 @@ async fn consume(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<()
     Ok(())
 }
 
+/// The offsets to read in the selected partitions, unless a group chooses them.
+async fn ranges_of(
+    cluster: &mut Cluster,
+    arguments: &ConsumeArguments,
+    topic: &str,
+) -> Result<Vec<OffsetRange>, CommandError> {
+    let described = cluster.describe(Topics::Named(&[topic])).await?;
+    if arguments.group.is_some() && !matches!(arguments.from, StartPosition::Offset(_)) {
+        return Ok(Vec::new());
+    }
+    let isolation = arguments.isolation.level();
+    let partitions = select_partitions(&described, topic, &arguments.partitions)?;
+    let mut ranges = offset_ranges(cluster, topic, &partitions, arguments.from, isolation).await?;
+    check_offset(topic, arguments.from, &ranges)?;
+    // Any record may be earlier than a time, so `catch_up` compares each.
+    if let Some(until) = arguments.until.filter(|until| until.time().is_none()) {
+        check_offset(topic, until, &ranges)?;
+        let limits = offset_ranges(cluster, topic, &partitions, until, isolation).await?;
+        for (range, limit) in ranges.iter_mut().zip(limits) {
+            range.end = range.end.min(limit.start);
+            range.high_watermark = range.high_watermark.min(limit.start);
+        }
+    }
+    Ok(ranges)
+}
+
 fn group_options(arguments: &ConsumeArguments, id: &str) -> GroupOptions {
     GroupOptions {
         id: id.to_owned(),
         protocol: GroupType::Classic,
-        subscription: Subscription::Topics(vec![arguments.topic.clone()]),
+        subscription: Subscription::Topics(arguments.topics.clone()),
         start: arguments.from,
         commits: true,
         stops_at_end: !arguments.follow,
     }
 }
 
-/// Rejects a start offset that is beyond the end of every selected partition.
-fn check_start(arguments: &ConsumeArguments, ranges: &[OffsetRange]) -> Result<(), CommandError> {
+/// Rejects an offset that is beyond the end of every selected partition.
+fn check_offset(
+    topic: &str,
+    position: StartPosition,
+    ranges: &[OffsetRange],
+) -> Result<(), CommandError> {
     let (StartPosition::Offset(offset), Some(longest)) =
-        (arguments.from, ranges.iter().max_by_key(|range| range.high_watermark))
+        (position, ranges.iter().max_by_key(|range| range.high_watermark))
     else {
         return Ok(());
     };
@@ -204,9 +253,9 @@ fn check_start(arguments: &ConsumeArguments, ranges: &[OffsetRange]) -> Result<(
         return Ok(());
     }
     Err(CommandError::Failed(format!(
-        "offset {offset} is out of range: {}-{} ends at {}, the highest end offset of the \
+        "offset {offset} is out of range: {topic}-{} ends at {}, the highest end offset of the \
          selected partitions",
-        arguments.topic, longest.partition, longest.high_watermark
+        longest.partition, longest.high_watermark
     )))
 }
 
@@ -215,9 +264,9 @@ async fn catch_up(
     cluster: &mut Cluster,
     arguments: &ConsumeArguments,
     printer: &mut Printer<'_>,
+    topic: &str,
     range: &OffsetRange,
 ) -> Result<Offset, CommandError> {
-    let topic = arguments.topic.as_str();
     let partition = range.partition;
     let mut offset = range.start;
     let isolation = arguments.isolation.level();
@@ -234,7 +283,10 @@ async fn catch_up(
         // A throttled response has no high watermark.
         let is_complete = fetched.high_watermark >= range.end;
         let decoded = decode(FetchedPartition { offset, fetched, aborted }, range.end);
-        let decoded = decoded.map_err(CommandError::Failed)?;
+        let mut decoded = decoded.map_err(CommandError::Failed)?;
+        if let Some(StartPosition::Time(until)) = arguments.until {
+            decoded.records.retain(|record| record.timestamp < until);
+        }
         if decoded.next_offset == offset && is_complete {
             if !arguments.follow {
                 note(&format!("{topic}-{partition}: the records from offset {offset} are not due"));

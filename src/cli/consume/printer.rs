@@ -1,10 +1,11 @@
-//! Writes records to the output and enforces `--max`.
+//! Writes records to the output and applies the filters and `--max`.
 
 use std::io::Write;
 
 use highwater_types::PartitionIndex;
 
 use super::consumer::{Consumer, ConsumerOptions};
+use super::filter::RecordFilter;
 use super::format::LineFormat;
 use crate::CommandError;
 use crate::output::progress::Progress;
@@ -14,6 +15,7 @@ use crate::{record::json, schema::RecordDecoder};
 
 pub(super) struct Printer<'a> {
     format: &'a LineFormat,
+    filter: &'a RecordFilter,
     remaining: Option<u64>,
     out: &'a mut dyn Write,
     progress: Progress,
@@ -22,9 +24,15 @@ pub(super) struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    pub fn new(format: &'a LineFormat, max: Option<u64>, out: &'a mut dyn Write) -> Self {
+    pub fn new(
+        format: &'a LineFormat,
+        filter: &'a RecordFilter,
+        max: Option<u64>,
+        out: &'a mut dyn Write,
+    ) -> Self {
         Self {
             format,
+            filter,
             remaining: max,
             out,
             progress: Progress::for_output(),
@@ -42,7 +50,8 @@ impl<'a> Printer<'a> {
         self.remaining != Some(0)
     }
 
-    /// Prints and flushes records that were fetched as `bytes`, and returns how many it printed.
+    /// Prints and flushes records that were fetched as `bytes`, and returns how many it has
+    /// printed or filtered out.
     pub async fn print(
         &mut self,
         topic: &str,
@@ -50,29 +59,55 @@ impl<'a> Printer<'a> {
         records: &[Record],
         bytes: u64,
     ) -> Result<usize, CommandError> {
-        let count = self.remaining.unwrap_or(u64::MAX).min(records.len() as u64);
-        for record in &records[..count as usize] {
-            #[cfg(feature = "gateway")]
-            if let Some(decoder) = &mut self.decoder {
-                if self.format.is_json() && decoder.has_payloads() {
-                    let payloads = decoder.payloads(topic, record).await?;
-                    writeln!(
-                        self.out,
-                        "{}",
-                        json::with_payloads(topic, partition, record, payloads)
-                    )?;
-                } else {
-                    let decoded = decoder.decode(topic, record).await?;
-                    self.format.write(self.out, topic, partition, &decoded)?;
-                }
-                continue;
+        let mut count = 0;
+        while count < records.len() && self.wants_more() {
+            if self.print_if_matching(topic, partition, &records[count]).await? {
+                self.remaining = self.remaining.map(|left| left - 1);
             }
-            self.format.write(self.out, topic, partition, record)?;
+            count += 1;
         }
         self.out.flush()?;
-        self.remaining = self.remaining.map(|left| left - count);
-        self.progress.add_records(count, bytes);
-        Ok(count as usize)
+        self.progress.add_records(count as u64, bytes);
+        Ok(count)
+    }
+
+    async fn print_if_matching(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> Result<bool, CommandError> {
+        #[cfg(feature = "gateway")]
+        if let Some(decoder) = &mut self.decoder {
+            if !(self.format.is_json() && decoder.has_payloads()) {
+                let decoded = decoder.decode(topic, record).await?;
+                return self.write_if_matching(topic, partition, &decoded);
+            }
+            let matches = if self.filter.reads_content() {
+                self.filter.matches(&decoder.decode(topic, record).await?)
+            } else {
+                self.filter.matches(record)
+            };
+            if matches {
+                let payloads = decoder.payloads(topic, record).await?;
+                writeln!(self.out, "{}", json::with_payloads(topic, partition, record, payloads))?;
+            }
+            return Ok(matches);
+        }
+        self.write_if_matching(topic, partition, record)
+    }
+
+    fn write_if_matching(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> Result<bool, CommandError> {
+        let matches = self.filter.matches(record);
+        if matches {
+            self.format.write(self.out, topic, partition, record)?;
+        }
+        Ok(matches)
     }
 
     /// Prints what a consumer delivers.

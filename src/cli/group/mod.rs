@@ -6,6 +6,7 @@ pub(super) mod describe;
 mod json;
 pub(super) mod lag;
 mod list;
+mod remove_members;
 pub(super) mod reset;
 pub(super) mod scope;
 mod streams;
@@ -55,8 +56,17 @@ Examples:
     --execute
   highwater group reset-offsets shipping --all-topics --to-current \\
     --export > offsets.csv
-  highwater group reset-offsets shipping --from-file offsets.csv --execute")]
+  highwater group reset-offsets shipping --from-file offsets.csv --execute
+  highwater group reset-offsets shipping-v2 --from-group shipping --execute")]
     ResetOffsets(reset::ResetArguments),
+    /// Remove members from a consumer group without waiting for their sessions to time out
+    #[command(after_help = "\
+Use it for members that are gone, as after a restore. A member that still runs joins again.
+
+Examples:
+  highwater group remove-members shipping
+  highwater group remove-members shipping --member worker-3")]
+    RemoveMembers(remove_members::RemoveMembersArguments),
     /// Delete groups and their committed offsets; fails for a group that has members
     #[command(after_help = "Example:\n  highwater group delete shipping billing")]
     Delete(delete::DeleteArguments),
@@ -75,6 +85,7 @@ pub(super) fn run(command: GroupCommand, out: &mut dyn Write) -> Result<(), Comm
             GroupCommand::List(arguments) => list::list(&arguments, out).await,
             GroupCommand::Describe(arguments) => describe::describe(&arguments, out).await,
             GroupCommand::ResetOffsets(arguments) => reset::reset(&arguments, out).await,
+            GroupCommand::RemoveMembers(arguments) => remove_members::remove(&arguments, out).await,
             GroupCommand::Delete(arguments) => delete::delete(&arguments, out).await,
             GroupCommand::DeleteOffsets(arguments) => delete::delete_offsets(&arguments, out).await,
         }

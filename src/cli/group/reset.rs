@@ -81,6 +81,9 @@ pub(crate) struct TargetArguments {
     /// Reset to the offsets in a CSV file of topic,partition,offset lines
     #[arg(long, value_name = "FILE")]
     pub from_file: Option<PathBuf>,
+    /// Reset to the committed offsets of this consumer group, in all its topics by default
+    #[arg(long, value_name = "GROUP")]
+    pub from_group: Option<String>,
 }
 
 impl ResetArguments {
@@ -156,6 +159,10 @@ pub(crate) async fn plan_from(
     entries: Option<Vec<Entry>>,
     committed: &BTreeMap<PartitionKey, Option<Offset>>,
 ) -> Result<Vec<PlannedReset>, CommandError> {
+    let entries = match &goal.from_group {
+        Some(source) => Some(entries_of_group(cluster, source, topics.unwrap_or_default()).await?),
+        None => entries,
+    };
     let partitions = match &entries {
         Some(entries) => {
             entries.iter().map(|entry| (entry.topic.clone(), entry.partition)).collect()
@@ -172,13 +179,43 @@ pub(crate) async fn plan_from(
     planned.map_err(|refused| CommandError::Failed(refused.to_string()))
 }
 
+/// The committed offsets of `group` in `topics`, or all of them if no topic is given.
+async fn entries_of_group(
+    cluster: &mut Cluster,
+    group: &str,
+    topics: &[TopicScope],
+) -> Result<Vec<Entry>, CommandError> {
+    let committed = lag::by_partition(cluster.committed(group).await?);
+    let mut selected = BTreeSet::new();
+    for TopicScope { topic, partitions } in topics {
+        let indexes = partitions.clone().unwrap_or_else(|| {
+            committed.keys().filter(|(name, _)| name == topic).map(|(_, index)| *index).collect()
+        });
+        let keys = Vec::from_iter(indexes.into_iter().map(|index| (topic.clone(), index)));
+        if keys.is_empty() || !keys.iter().all(|key| committed.contains_key(key)) {
+            let text = format!("group {group} lacks committed offsets for {topic}");
+            return Err(CommandError::Failed(printable(&text).into_owned()));
+        }
+        selected.extend(keys);
+    }
+    if committed.is_empty() {
+        let text = format!("group {} has no committed offsets", printable(group));
+        return Err(CommandError::Failed(text));
+    }
+    let chosen =
+        committed.into_iter().filter(|(key, _)| topics.is_empty() || selected.contains(key));
+    Ok(chosen
+        .map(|((topic, partition), at)| Entry { topic, partition, offset: at.get() })
+        .collect())
+}
+
 pub(crate) fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
     let name = path.display();
     let bytes = Disk
         .read_stream(path, FILE_BYTES_MAX)
         .map_err(|e| CommandError::Failed(format!("{name}: {e}")))?;
     let bytes = bytes.ok_or_else(|| CommandError::Usage(format!("{name}: no such file")))?;
-    let entries = csv::decode(&bytes).and_then(|text| csv::read(&text, group));
+    let entries = csv::read(&bytes, group);
     let entries = entries.map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;
     if entries.is_empty() {
         return Err(CommandError::Usage(format!(
@@ -207,7 +244,9 @@ pub(crate) fn check_empty(group: &str, state: &str, members: usize) -> Result<()
     let group = printable(group);
     let members = member_count(members);
     Err(CommandError::Failed(format!(
-        "group {group} is {state} with {members}; stop all members before resetting its offsets"
+        "group {group} is {state} with {members}; stop all members before resetting its offsets. \
+         Those of a consumer group that are gone, as after a restore, can be removed with \
+         `highwater group remove-members`"
     )))
 }
 

@@ -1,5 +1,6 @@
 //! `highwater topic list` and `describe`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -9,16 +10,24 @@ use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
 use serde_json::{Value, json};
 
+use super::pattern::TopicPattern;
 use crate::CommandError;
 use crate::connect::ConnectionArguments;
 use crate::output::format::OutputArguments;
-use crate::output::human::format_count;
+use crate::output::human::{format_count, format_size};
+use crate::output::table::{Table, printable};
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
     /// Include internal topics
     #[arg(long)]
     internal: bool,
+    /// Show only topics whose whole name matches this regular expression
+    #[arg(long, value_name = "REGEX")]
+    pattern: Option<TopicPattern>,
+    /// Show the size of each topic in the log directories of all brokers, the largest first
+    #[arg(long)]
+    sizes: bool,
     #[command(flatten)]
     output: OutputArguments,
     #[command(flatten)]
@@ -47,15 +56,56 @@ pub(super) async fn list(
     arguments: &ListArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut topics = arguments.address.cluster().await?.describe(Topics::All).await?.topics;
+    let mut cluster = arguments.address.cluster().await?;
+    let mut topics = cluster.describe(Topics::All).await?.topics;
     topics.retain(|topic| arguments.internal || !topic.internal);
+    if let Some(pattern) = &arguments.pattern {
+        topics.retain(|topic| pattern.matches(&topic.name));
+    }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
+    if arguments.sizes {
+        return list_sizes(&mut cluster, &topics, arguments.output, out).await;
+    }
     let text = |out: &mut dyn Write| {
         let width = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0);
         let mut topics = topics.iter();
         topics.try_for_each(|topic| writeln!(out, "{:width$}  {}", topic.name, partitions(topic)))
     };
     Ok(arguments.output.write(out, || topics.iter().map(summary).collect(), text)?)
+}
+
+async fn list_sizes(
+    cluster: &mut Cluster,
+    topics: &[TopicDescription],
+    output: OutputArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let brokers = cluster.describe_log_dirs().await?;
+    let directories = Vec::from_iter(brokers.iter().flat_map(|(_, directories)| directories));
+    let mut sizes = BTreeMap::new();
+    for partition in directories.iter().flat_map(|directory| &directory.partitions) {
+        *sizes.entry(partition.topic.as_str()).or_insert(0) += partition.bytes;
+    }
+    let mut rows = Vec::from_iter(
+        topics.iter().map(|topic| (topic, sizes.get(topic.name.as_str()).copied().unwrap_or(0))),
+    );
+    rows.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    let mut table = Table::new(["topic", "partitions", "size"]);
+    let mut objects = Vec::new();
+    for (topic, bytes) in rows {
+        table.push([topic.name.clone(), topic.partitions.len().to_string(), format_size(bytes)]);
+        let mut object = summary(topic);
+        object["bytes"] = json!(bytes);
+        objects.push(object);
+    }
+    output.write(out, || objects.into(), |out| table.write(out))?;
+    match directories.iter().find(|directory| directory.offline) {
+        None => Ok(()),
+        Some(directory) => Err(CommandError::Failed(format!(
+            "the sizes leave out the log directory {}, which is offline",
+            printable(&directory.path)
+        ))),
+    }
 }
 
 pub(super) async fn describe(

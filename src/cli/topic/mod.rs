@@ -2,6 +2,7 @@
 
 mod alter;
 mod describe;
+mod pattern;
 mod trim;
 
 use std::io::Write;
@@ -9,8 +10,9 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use highwater_config::without_unit;
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ClientError, NewTopic};
+use highwater_kafka_client::{ClientError, Cluster, NewTopic, Topics};
 
+use self::pattern::TopicPattern;
 use super::CommandError;
 use super::connect;
 use super::connect::ConnectionArguments;
@@ -25,7 +27,10 @@ Examples:
   highwater topic create prices --set cleanup.policy=compact")]
     Create(CreateArguments),
     /// List topics with their partition counts
-    #[command(after_help = "Example:\n  highwater topic list")]
+    #[command(after_help = "\
+Examples:
+  highwater topic list
+  highwater topic list --pattern 'orders.*' --sizes")]
     List(describe::ListArguments),
     /// Show the leader, replicas and offsets of each partition
     #[command(after_help = "Example:\n  highwater topic describe orders")]
@@ -60,8 +65,11 @@ Examples:
   highwater topic trim orders --before end --execute")]
     Trim(trim::TrimArguments),
     /// Delete topics and all their records
-    #[command(after_help = "Example:\n  highwater topic delete orders")]
-    Delete(NamedArguments),
+    #[command(after_help = "\
+Examples:
+  highwater topic delete orders
+  highwater topic delete --pattern 'test-.*' --execute")]
+    Delete(DeleteArguments),
 }
 
 #[derive(Debug, Args)]
@@ -93,10 +101,17 @@ pub struct CreateArguments {
 }
 
 #[derive(Debug, Args)]
-pub struct NamedArguments {
+pub struct DeleteArguments {
     /// Topic names
-    #[arg(required = true)]
+    #[arg(required_unless_present = "pattern")]
     names: Vec<String>,
+    /// Select the topics whose whole name matches this regular expression, apart from internal
+    /// ones; a dry run unless --execute is given
+    #[arg(long, value_name = "REGEX", conflicts_with = "names")]
+    pattern: Option<TopicPattern>,
+    /// Delete the topics that --pattern selects
+    #[arg(long, requires = "pattern")]
+    execute: bool,
     #[command(flatten)]
     address: ConnectionArguments,
 }
@@ -143,11 +158,33 @@ fn already_exists(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::TopicAlreadyExists)
 }
 
-async fn delete(arguments: &NamedArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+async fn delete(arguments: &DeleteArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    for name in &arguments.names {
+    let names = match &arguments.pattern {
+        Some(pattern) => matching_topics(&mut cluster, pattern).await?,
+        None => arguments.names.clone(),
+    };
+    if arguments.pattern.is_some() && !arguments.execute {
+        names.iter().try_for_each(|name| writeln!(out, "{name}"))?;
+        writeln!(out, "dry run: nothing was deleted; add --execute to delete these topics")?;
+        return Ok(());
+    }
+    for name in &names {
         cluster.delete_topic(name).await?;
         writeln!(out, "deleted {name}")?;
     }
     Ok(())
+}
+
+async fn matching_topics(
+    cluster: &mut Cluster,
+    pattern: &TopicPattern,
+) -> Result<Vec<String>, CommandError> {
+    let mut topics = cluster.describe(Topics::All).await?.topics;
+    topics.retain(|topic| !topic.internal && pattern.matches(&topic.name));
+    if topics.is_empty() {
+        return Err(CommandError::Failed("the pattern matches no topic's whole name".to_owned()));
+    }
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(topics.into_iter().map(|topic| topic.name).collect())
 }

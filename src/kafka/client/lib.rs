@@ -22,6 +22,7 @@ mod group_offsets;
 mod groups;
 mod kafka_tools;
 mod log_dirs;
+mod member_removal;
 pub mod mirroring;
 mod partitions;
 mod quorum;

@@ -3,9 +3,10 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use highwater_env::{Clock, SystemClock};
 use highwater_types::Timestamp;
 
-use crate::datetime::{parse_duration, parse_timestamp};
+use crate::datetime::{ago, check_unit, parse_duration, parse_timestamp};
 
 /// Where to start reading in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,17 @@ pub enum StartPosition {
 const EXPECTED: &str = "expected beginning, end, an offset, -N, a time such as \
     2026-05-01T08:00:00Z or @MILLISECONDS, or an age such as 30s, 15m, 2h, 7d or PT15M";
 
+impl StartPosition {
+    /// The time of a position that is given as a time or an age.
+    pub(crate) fn time(self) -> Option<Timestamp> {
+        match self {
+            Self::Time(time) => Some(time),
+            Self::Age(age) => Some(ago(age)),
+            Self::Beginning | Self::End | Self::Offset(_) | Self::Last(_) => None,
+        }
+    }
+}
+
 impl FromStr for StartPosition {
     type Err = String;
 
@@ -45,7 +57,11 @@ impl FromStr for StartPosition {
         } else {
             number(text).map(Self::Offset).or_else(|| time_or_age(text))
         };
-        parsed.ok_or_else(|| EXPECTED.to_owned())
+        let position = parsed.ok_or(EXPECTED)?;
+        if let (Self::Time(time), Some(_)) = (position, text.strip_prefix('@').and_then(number)) {
+            check_unit(time, SystemClock::default().wall())?;
+        }
+        Ok(position)
     }
 }
 
@@ -88,6 +104,15 @@ mod tests {
         for text in ["2023-11-14T22:13:20Z", "@2023-11-14T23:13:20+01:00"] {
             assert_eq!(from(text), from("@1700000000000"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_time_in_another_unit_is_refused() {
+        for text in ["@1777622400", "@20260501", "@1777622400000000", "@1777622400000000000"] {
+            let error = text.parse::<StartPosition>().unwrap_err();
+            assert!(error.contains("give Unix milliseconds"), "{text}: {error}");
+        }
+        assert_eq!("@0".parse(), Ok(StartPosition::Time(Timestamp::new(0))));
     }
 
     #[test]

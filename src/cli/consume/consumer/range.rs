@@ -6,7 +6,6 @@ use highwater_types::{Offset, PartitionIndex};
 
 use super::StartPosition;
 use crate::CommandError;
-use crate::datetime::ago;
 use crate::output::human::format_count;
 
 /// The offset range to read from a partition.
@@ -58,12 +57,7 @@ pub(crate) async fn offset_ranges(
         cluster.offsets(topic, partitions, OffsetAt::Latest, Isolation::ReadUncommitted).await?;
     let ends = cluster.offsets(topic, partitions, OffsetAt::Latest, isolation).await?;
     let log_starts = cluster.offsets(topic, partitions, OffsetAt::Earliest, isolation).await?;
-    let time = match from {
-        StartPosition::Time(time) => Some(time),
-        StartPosition::Age(age) => Some(ago(age)),
-        _ => None,
-    };
-    let by_time = match time {
+    let by_time = match from.time() {
         Some(time) => cluster.offsets(topic, partitions, OffsetAt::Time(time), isolation).await?,
         None => Default::default(),
     };

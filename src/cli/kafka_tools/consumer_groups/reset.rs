@@ -109,6 +109,7 @@ fn target(flags: &Flags) -> Result<TargetArguments, Failure> {
         to_datetime: flags.converted("to-datetime", parse_timestamp)?,
         by_duration: flags.converted("by-duration", parse_duration)?,
         from_file: flags.parsed("from-file")?,
+        from_group: None,
     })
 }
 

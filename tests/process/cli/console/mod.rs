@@ -4,7 +4,9 @@
 mod admin;
 mod cluster;
 mod group_consumer;
+mod input;
 mod mirror;
+mod selection;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;

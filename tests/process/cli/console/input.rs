@@ -1,0 +1,48 @@
+//! Input that has two readings is refused, and the files of other tools are understood.
+
+use serde_json::json;
+
+use super::Console;
+
+#[test]
+fn text_and_base64_must_agree_and_a_null_base64_field_is_absent() {
+    let console = Console::start(&[]);
+    console.succeed("produce t --json", br#"{"value":"lamp","valueBase64":null}"#);
+    let refused = console.fail("produce t --json", br#"{"value":"masked","valueBase64":"/w=="}"#);
+    assert!(refused.contains("line 1: value and valueBase64 disagree"), "{refused}");
+    assert_eq!(console.records("t", ["key", "value"]), json!([[null, "lamp"]]));
+}
+
+#[test]
+fn a_timestamp_in_seconds_is_refused_unless_the_record_is_a_copy() {
+    let console = Console::start(&[]);
+    let refused = console.fail("produce t --json", br#"{"timestamp":1777622400}"#);
+    assert!(refused.contains("not seconds"), "{refused}");
+    let copied = console.succeed("produce t --json", br#"{"offset":7,"timestamp":1777622400}"#);
+    assert!(copied.error.contains("not seconds"), "{}", copied.error);
+    assert_eq!(console.records("t", ["offset", "timestamp"]), json!([[0, 1_777_622_400]]));
+    for words in ["consume t --from @1777622400", "topic trim t --before @1777622400000000"] {
+        let output = console.run(words, b"");
+        assert!(output.code == Some(2) && output.error.contains("Unix milliseconds"), "{words}");
+    }
+    assert!(console.fail("consume t --group g --from 20260501", b"").contains("out of range"));
+}
+
+#[test]
+fn durations_have_one_syntax() {
+    let console = Console::start(&[]);
+    for timeout in ["60", "60s", "60000ms", "1m", "PT1M"] {
+        console.succeed(&format!("topic list --timeout {timeout}"), b"");
+    }
+    console.succeed("txn find-hanging --max-transaction-timeout 15m", b"");
+    assert_eq!(console.run("topic list --timeout 0s", b"").code, Some(2));
+}
+
+#[test]
+fn config_set_changes_the_log_level_and_names_a_restart_at_once() {
+    let console = Console::start(&[]);
+    console.succeed("config set highwater.log.level=error", b"");
+    assert_eq!(console.json("config get --loggers root")[0]["value"], "ERROR");
+    let refused = console.fail("config set super.users=User:ops", b"");
+    assert!(refused.contains("static configuration and restart"), "{refused}");
+}
