@@ -21,6 +21,9 @@ const TYPES_WITH_OFFSETS: [&str; 4] = ["classic", "consumer", "streams", ""];
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
+    /// Show only groups that have offsets in this topic, or a member that is assigned to it
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
     /// Show only groups in these states: empty, stable, dead, preparing-rebalance,
     /// completing-rebalance, assigning, reconciling, not-ready
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
@@ -58,6 +61,11 @@ pub(super) async fn list(
         if let Some(row) = describe_row(&mut cluster, listed).await? {
             rows.push(row);
         }
+    }
+    if let Some(topic) = &arguments.topic {
+        // A misspelled topic must not pass for one that nobody reads.
+        cluster.describe(Topics::Named(&[topic])).await?;
+        rows.retain(|row| row.topics.contains(topic));
     }
     let log_offsets = consumed_logs(&mut cluster, &rows).await?;
     let lag = |row: &Row| row.share_lag.unwrap_or_else(|| row.consumer_lag(&log_offsets));
@@ -106,6 +114,7 @@ async fn describe_row(
             described => Some(described?.members.len()),
         };
         let offsets = lag::share_offsets(cluster, &group).await?;
+        row.topics.extend(offsets.iter().map(|position| position.partition.0.clone()));
         row.share_lag = Some(TotalLag::of(offsets.iter().map(|position| position.lag)));
         return Ok(Some(row));
     }

@@ -29,6 +29,7 @@ pub enum GroupCommand {
     #[command(after_help = "\
 Examples:
   highwater group list
+  highwater group list --topic orders
   # groups without members
   highwater group list --state empty,dead
   # groups that use the consumer protocol (KIP-848)

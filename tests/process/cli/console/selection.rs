@@ -54,6 +54,10 @@ fn offsets_are_copied_from_another_group() {
     console.succeed("group reset-offsets new --from-group old --execute", b"");
     let export = "group reset-offsets new --all-topics --to-current --export";
     assert_eq!(console.succeed(export, b"").out, "t,0,2\n");
+    console.succeed("topic create u", b"");
+    assert_eq!(console.json("group list --topic t").as_array().unwrap().len(), 2);
+    assert_eq!(console.json("group list --topic u"), json!([]));
+    assert!(console.fail("group list --topic typo", b"").contains("no such topic"));
     assert!(console.fail("group reset-offsets new --from-group typo", b"").contains("typo"));
     let refused = console.fail("group reset-offsets new --from-group old --topic u", b"");
     assert!(refused.contains("lacks committed offsets for u"), "{refused}");
