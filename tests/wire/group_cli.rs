@@ -278,7 +278,9 @@ async fn an_active_group_cannot_be_reset_or_deleted() {
     let refused = fixture.run(reset).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "group shipping is Stable with 1 member; stop all members before resetting its offsets"
+        "group shipping is Stable with 1 member; stop all members before resetting its offsets. \
+         Those of a consumer group that are gone, as after a restore, can be removed with \
+         `highwater group remove-members`"
     );
     let refused = fixture.run("delete shipping").await.unwrap_err();
     let text = refused.to_string();

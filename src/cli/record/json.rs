@@ -153,7 +153,8 @@ fn parse_fields(line: &[u8]) -> Result<Map<String, Value>, String> {
     }
 }
 
-/// Returns the JSON of a key or value that is an object, as `line` has it: a `Value` rounds numbers.
+/// Returns the JSON of a key or value that is an object, as `line` has it. A `Value` would round
+/// its numbers.
 fn take_payload(
     fields: &mut Map<String, Value>,
     name: &str,

@@ -68,7 +68,8 @@ struct SchemaArguments {
     subject: String,
     /// File with the schema; may be a pipe, such as /dev/stdin
     file: PathBuf,
-    /// Type of the schema (default: by the extension .avsc or .proto, or by what a .json file holds)
+    /// Type of the schema (default: by the extension .avsc or .proto, or by what a .json file
+    /// holds)
     #[arg(long = "type", value_name = "TYPE", value_enum, ignore_case = true)]
     schema_type: Option<SchemaType>,
     /// A schema that this one imports under NAME; may be repeated

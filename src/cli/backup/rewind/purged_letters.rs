@@ -1,5 +1,5 @@
-//! Finds the dead letters that a rewind would lose because they have been redriven and purged since.
-//! The rewind discards the redriven copy, so the dead letter must still be there.
+//! Finds the dead letters that a rewind would lose because they have been redriven and purged
+//! since. The rewind discards the redriven copy, so the dead letter must still be there.
 //!
 //! An archive does not tell when a deleted dead letter was written or deleted. So each one counts
 //! that a redrive has passed after the restore point.

@@ -200,7 +200,7 @@ fn an_interrupted_backup_or_restore_resumes() {
     let golden = large();
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
-    let backup = ["backup", text(&archive), "--data-dir", text(golden.root())];
+    let backup = ["backup", text(&archive), "--incomplete", "--data-dir", text(golden.root())];
     kill_after(&backup, 9);
     assert!(!archive.exists());
     let partial = work.path().join("a.tar.zst.partial");
@@ -209,7 +209,7 @@ fn an_interrupted_backup_or_restore_resumes() {
     assert!(message.contains("resuming interrupted backup"), "{message}");
     assert!(archive.exists() && !partial.exists());
     let restored = work.path().join("restored");
-    let restore = ["restore", text(&archive), "--data-dir", text(&restored)];
+    let restore = ["restore", text(&archive), "--incomplete", "--data-dir", text(&restored)];
     kill_after(&restore, 5);
     assert!(!restored.join("meta.properties").exists(), "a partial restore cannot start");
     succeed(&restore);
@@ -221,7 +221,7 @@ fn a_backup_does_not_resume_if_its_files_changed() {
     let golden = large();
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
-    let backup = ["backup", text(&archive), "--data-dir", text(golden.root())];
+    let backup = ["backup", text(&archive), "--incomplete", "--data-dir", text(golden.root())];
     kill_after(&backup, 9);
     // Replace a file that the backup plan includes, as compaction would.
     fs::write(golden.directory("timed-0").join("00000000000000000000.log"), b"other")
@@ -229,7 +229,7 @@ fn a_backup_does_not_resume_if_its_files_changed() {
     let message = fail(&backup);
     assert!(message.contains("timed-0") && message.contains("--restart"), "{message}");
     succeed(&[&backup[..], &["--restart"]].concat());
-    succeed(&["restore", text(&archive), "--check"]);
+    succeed(&["restore", text(&archive), "--check", "--incomplete"]);
 }
 
 /// Topic creations and deletions in metadata log order: timestamp, topic id, and the name for a
