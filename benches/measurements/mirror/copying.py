@@ -18,9 +18,9 @@ UNMEASURED_SHARE = 0.25
 """Of the backlog, and of the time under load."""
 
 
-def catch_up(address: str, pids: list[int], records: int) -> tuple[float, float]:
+def catch_up(address: str, pids: list[int], topic: str, records: int) -> tuple[float, float]:
     """Returns the MB per second, and the CPU seconds per GB."""
-    partitions = [(BACKLOG, index) for index in range(PARTITIONS)]
+    partitions = [(topic, index) for index in range(PARTITIONS)]
 
     def reach(count: float) -> tuple[int, float, float]:
         copied = await_records(address, partitions, count, interval=0.05)

@@ -1,6 +1,6 @@
 """Measures the mirror beside MirrorMaker 2, which writes to a second Kafka, on one Kafka source.
 
-    benches/compare mirror            both cases, in about five minutes; use a release binary
+    benches/compare mirror            all cases, in about twenty minutes; use a release binary
     benches/compare mirror copying    one case
     benches/compare mirror --short    only checks that it works
 
@@ -12,6 +12,11 @@ it from the destination. Only `highwater` syncs a record first; `highwater-os` a
 
 partitions: Highwater alone, with its default memory budget, mirrors 10,000 partitions that have a
 record each. The time includes its start and the creation of the topics.
+
+distance: A proxy on loopback gives the source a round trip of 80 ms. Each copier catches up over
+links of 100 and of 1 Mbit/s; the share is that of the records' values in the link's rate. Then
+Highwater mirrors 10,000 partitions and 10,000 groups, and `mirror stop` is timed. Its round trips
+include the fetches that poll meanwhile. MirrorMaker 2 has no such command.
 """
 
 import argparse
@@ -19,7 +24,7 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -41,8 +46,11 @@ from suites.tiering.command import run_in_work_directory
 from ..cluster.clients import PARTITIONS, RECORD_BYTES
 from ..share import ProductionKafka
 from .copying import BACKLOG, await_records, catch_up, measure_lag
+from .link import Link
 
 TOPIC_PARTITIONS = 100
+ROUND_TRIP_SECONDS = 0.08
+MEGABIT_BYTES = 125_000
 
 Row = tuple[str, ...]
 Copier = Callable[[ExitStack, Path, str, str], tuple[str, list[int]]]
@@ -55,10 +63,13 @@ class Size:
     live_bytes_per_second: int
     live_seconds: int
     topics: int
+    groups: int
+    distant_backlogs: tuple[tuple[int, int], ...]
+    """The Mbit/s of each link, and the records of its backlog."""
 
 
-FULL = Size(2_000_000, 20_000_000, 24, 100)
-SHORT = Size(200_000, 1_000_000, 4, 2)
+FULL = Size(2_000_000, 20_000_000, 24, 100, 10_000, ((100, 400_000), (1, 24_000)))
+SHORT = Size(200_000, 1_000_000, 4, 2, 200, ((100, 60_000),))
 
 
 class ProductionWorker(workers.Worker):
@@ -72,20 +83,16 @@ def main() -> None:
     def measure(work: Path) -> None:
         for name in options.case or CASES:
             with ExitStack() as stack:
-                source = Source(start_kafka(stack, work / name).address)
-                rows = CASES[name](work, source, SHORT if options.short else FULL)
+                rows = CASES[name](stack, work, SHORT if options.short else FULL)
             shutil.rmtree(work / name / "data")
             print(table(rows), end="\n\n", flush=True)
 
     run_in_work_directory(measure, options.keep)
 
 
-def copying(work: Path, source: Source, size: Size) -> list[Row]:
-    progress("writing the backlog")
-    source.create(BACKLOG, PARTITIONS)
-    load = [f"--num-records={size.backlog_records}", f"--record-size={RECORD_BYTES}"]
-    target = [f"--bootstrap-server={source.address}", f"--topic={BACKLOG}"]
-    tool("ProducerPerformance", *target, *load, "--throughput=-1")
+def copying(servers: ExitStack, work: Path, size: Size) -> list[Row]:
+    source = Source(start_kafka(servers, work / "copying").address)
+    write_backlog(source, BACKLOG, size.backlog_records)
     rows: list[Row] = [
         ("", "catch-up", "ratio", "CPU per GB", "ratio", "load", "lag p50", "lag p99")
     ]
@@ -98,7 +105,7 @@ def copying(work: Path, source: Source, size: Size) -> list[Row]:
         run(["sync", "--file-system", work])
         with ExitStack() as stack:
             address, pids = copier(stack, work / name, source.address, f"{BACKLOG},{live}")
-            rate, cpu = catch_up(address, pids, size.backlog_records)
+            rate, cpu = catch_up(address, pids, BACKLOG, size.backlog_records)
             produced, lag = measure_lag(
                 source.address, address, live, size.live_bytes_per_second, size.live_seconds
             )
@@ -111,15 +118,9 @@ def copying(work: Path, source: Source, size: Size) -> list[Row]:
     return rows
 
 
-def many_partitions(work: Path, source: Source, size: Size) -> list[Row]:
-    progress("creating the partitions")
-    partitions = []
-    for number in range(size.topics):
-        topic = [(f"wide-{number}", index) for index in range(TOPIC_PARTITIONS)]
-        source.create(f"wide-{number}", TOPIC_PARTITIONS)
-        written = wire.produce(source.address, topic, wire.record_batch(bytes(RECORD_BYTES)))
-        expect(written == set(topic), f"the source has not accepted all records of wide-{number}")
-        partitions += topic
+def many_partitions(servers: ExitStack, work: Path, size: Size) -> list[Row]:
+    source = Source(start_kafka(servers, work / "partitions").address)
+    partitions = create_partitions(source, size)
     run(["sync", "--file-system", work])
     with ExitStack() as stack:
         began = time.monotonic()
@@ -131,9 +132,72 @@ def many_partitions(work: Path, source: Source, size: Size) -> list[Row]:
     return [("", "partitions", "catch-up", "peak RSS"), ("highwater", *figures)]
 
 
-def start_kafka(stack: ExitStack, work: Path) -> Broker:
+def distance(servers: ExitStack, work: Path, size: Size) -> list[Row]:
+    link = Link()
+    servers.callback(link.close)
+    advertised = f"advertised.listeners=PLAINTEXT://{link.address}"
+    source = Source(start_kafka(servers, work / "distance", [advertised]).address)
+    link.lead_to(source.address)
+    for megabits, records in size.distant_backlogs:
+        write_backlog(source, f"{BACKLOG}-{megabits}", records)
+    link.round_trip_seconds = ROUND_TRIP_SECONDS
+    rows: list[Row] = [("", "link", "measure", "result")]
+    for megabits, records in size.distant_backlogs:
+        link.bytes_per_second = megabits * MEGABIT_BYTES
+        topic = f"{BACKLOG}-{megabits}"
+        for name in ("mirrormaker", "highwater"):
+            progress(f"{name} at {megabits} Mbit/s")
+            with ExitStack() as stack:
+                address, pids = COPIERS[name](stack, work / f"{name}-{topic}", link.address, topic)
+                rate, _ = catch_up(address, pids, topic, records)
+            share = rate * 1e6 / link.bytes_per_second
+            rows.append((name, f"{megabits} Mbit/s", "share of the link", f"{share:.0%}"))
+    return [*rows, *distant_cutover(work, source, link, size)]
+
+
+def distant_cutover(work: Path, source: Source, link: Link, size: Size) -> list[Row]:
+    link.round_trip_seconds = 0
+    link.bytes_per_second = 100 * MEGABIT_BYTES
+    partitions = create_partitions(source, size)
+    progress("committing the offsets")
+    for number in range(size.groups):
+        source.commit(f"group-{number}", f"wide-{number % size.topics}", 1)
+    link.round_trip_seconds = ROUND_TRIP_SECONDS
+    file = {"bootstrap.servers": link.address, "topics.include": "wide-.*"}
+    with ExitStack() as stack:
+        mirror = Mirror(work / "cutover", [], file)
+        start(stack, mirror)
+        await_records(mirror.address, partitions, len(partitions), interval=0.5)
+        began, round_trips = time.monotonic(), link.round_trips
+        mirror.checked("stop")
+        seconds, round_trips = time.monotonic() - began, link.round_trips - round_trips
+    what = f"stop with {len(partitions):,} partitions and {size.groups:,} groups"
+    return [("highwater", "100 Mbit/s", what, f"{seconds:.1f} s, {round_trips} round trips")]
+
+
+def write_backlog(source: Source, topic: str, records: int) -> None:
+    progress("writing the backlog")
+    source.create(topic, PARTITIONS)
+    load = [f"--num-records={records}", f"--record-size={RECORD_BYTES}"]
+    target = [f"--bootstrap-server={source.address}", f"--topic={topic}"]
+    tool("ProducerPerformance", *target, *load, "--throughput=-1")
+
+
+def create_partitions(source: Source, size: Size) -> list[wire.Partition]:
+    progress("creating the partitions")
+    partitions = []
+    for number in range(size.topics):
+        topic = [(f"wide-{number}", index) for index in range(TOPIC_PARTITIONS)]
+        source.create(f"wide-{number}", TOPIC_PARTITIONS)
+        written = wire.produce(source.address, topic, wire.record_batch(bytes(RECORD_BYTES)))
+        expect(written == set(topic), f"the source has not accepted all records of wide-{number}")
+        partitions += topic
+    return partitions
+
+
+def start_kafka(stack: ExitStack, work: Path, settings: Sequence[str] = ()) -> Broker:
     work.mkdir()
-    kafka = ProductionKafka(work, ["authorizer.class.name="], unused_port())
+    kafka = ProductionKafka(work, ["authorizer.class.name=", *settings], unused_port())
     start(stack, kafka)
     # A clean shutdown would sync every partition.
     stack.callback(kafka.kill)
@@ -183,14 +247,14 @@ COPIERS: dict[str, Copier] = {
     "highwater": partial(start_highwater, []),
     "highwater-os": partial(start_highwater, ["highwater.durability=os"]),
 }
-CASES = {"copying": copying, "partitions": many_partitions}
+CASES = {"copying": copying, "partitions": many_partitions, "distance": distance}
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("case", nargs="*", help=f"of {', '.join(CASES)}; by default both")
+    parser.add_argument("case", nargs="*", help=f"of {', '.join(CASES)}; by default all")
     parser.add_argument("--short", action="store_true", help="a small backlog, load and cluster")
     parser.add_argument("--keep", action="store_true", help="keep the logs")
     options = parser.parse_args()
