@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::topics::is_internal;
-use highwater_config::{FILE_BYTES_MAX, parse_properties, resolve_client_placeholders};
+use highwater_config::{
+    FILE_BYTES_MAX, merge_client_synonyms, parse_properties, resolve_client_placeholders,
+};
 use highwater_env::{self as env, FileSystem};
 use highwater_kafka_client::ClusterOptions;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
@@ -48,7 +50,8 @@ impl MirrorConfig {
         let mut properties = Properties::new();
         for entry in entries {
             let is_changed = properties.get(&entry.key).is_some_and(|value| *value != entry.value);
-            if is_changed && (is_selection(&entry.key) || entry.key == "bootstrap.servers") {
+            let is_address = ["bootstrap.servers", "metadata.broker.list"].contains(&&*entry.key);
+            if is_changed && (is_selection(&entry.key) || is_address) {
                 return Err(format!(
                     "line {}: {} is set a second time; put all its values on one line",
                     entry.line, entry.key
@@ -61,6 +64,7 @@ impl MirrorConfig {
 
     fn parse(mut properties: Properties) -> Result<Self, String> {
         let variables = env::variables();
+        merge_client_synonyms(&mut properties)?;
         resolve_client_placeholders(&mut properties, &variables)?;
         let security = ClientProperties::take(&mut properties, &variables);
         let ineffective: Vec<_> = security.ineffective().collect();
@@ -184,6 +188,7 @@ mod tests {
     fn a_mistake_names_its_key() {
         for line in [
             ("bootstrap.servers", " "),
+            ("metadata.broker.list", "other:9092"),
             ("topics.include", "*"),
             ("topics.exclude", "\"pii\""),
             ("groups.exclude", "test # not needed"),

@@ -14,7 +14,7 @@ use highwater_types::error_code::ErrorCode;
 
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
-use super::datetime::parse_duration;
+use super::datetime::parse_timeout;
 use super::output::format::{OutputArguments, write_json};
 use super::output::table::printable;
 
@@ -58,8 +58,8 @@ pub(super) struct DescribeArguments {
 pub(super) struct StopArguments {
     #[command(flatten)]
     topics: TopicArguments,
-    /// Refuse if something is still missing after this time
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_duration)]
+    /// Refuse if something is still missing after this time; a plain number means seconds
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
     wait: Duration,
     /// Promote the topics as they are: the lag is lost, and open transactions are aborted
     #[arg(long)]

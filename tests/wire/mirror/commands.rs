@@ -125,7 +125,7 @@ fn the_lag_is_unknown_while_the_source_is_unreachable() {
     assert_eq!([&row["sourceOffset"], &row["lag"]], [&Value::Null; 2]);
     mirror.restart().unwrap();
     assert_eq!(mirror.values("t"), ["a"]);
-    mirror.assert_refuses("mirror stop --wait 0s", &["unreachable"]);
+    mirror.assert_refuses("mirror stop --wait 0", &["unreachable"]);
     source.restart().unwrap();
     source.produce("t", &["b"]);
     mirror.await_copy_of(&source);
