@@ -122,7 +122,7 @@ impl ConnectionArguments {
             bootstrap: properties.remove("bootstrap.servers").unwrap_or(self.broker.clone()),
             client_id: properties.remove("client.id").unwrap_or(CLIENT_ID.to_owned()),
             timeout: self.timeout,
-            security: Arc::new(security.map_err(|error| error.to_string())?),
+            security: Arc::new(security.map_err(|error| with_escape_advice(error.to_string()))?),
         };
         let connection = Connection {
             options,
@@ -136,6 +136,14 @@ impl ConnectionArguments {
         }
         Ok(connection)
     }
+}
+
+/// librdkafka takes the password of a key literally, but Java's files have the same keys.
+fn with_escape_advice(text: String) -> String {
+    if text.contains("password is missing or wrong") {
+        return format!("{text}; in a properties file, write a backslash as \\\\");
+    }
+    text
 }
 
 /// Lists the keys of properties for a warning. What does not look like one may be a part of a

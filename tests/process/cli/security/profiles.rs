@@ -77,6 +77,14 @@ fn a_file_of_librdkafka_reaches_the_cluster_that_it_names() {
 }
 
 #[test]
+fn a_wrong_password_of_a_key_store_names_the_backslash() {
+    let shell = Shell::offline();
+    let store = "security.protocol=SSL\nssl.keystore.location=$STORES/keytool.p12";
+    shell.write("client", &format!("{store}\nssl.keystore.password=x7\\Kq"));
+    shell.fail("highwater topic list --command-config client", "write a backslash as");
+}
+
+#[test]
 fn the_authorities_may_be_the_files_of_a_directory() {
     let broker = TestBroker::builder().tls().topic("secure", 1).start().unwrap();
     let shell = Shell::to(&broker);
