@@ -241,7 +241,7 @@ fn a_restored_log_that_has_lost_its_end_needs_a_repair_unless_it_is_rewound() {
         let path = damage_batches(&fixture, []);
         let bytes = fs::read(&path).unwrap();
         fs::write(&path, &bytes[..scan(&bytes).nth(2).unwrap().0]).unwrap();
-        fixture.replace_by_restore(flags);
+        fixture.replace_by_restore(&format!(" --incomplete{flags}"));
         assert_eq!(fixture.check().is_ok(), !flags.is_empty());
         repair(&fixture, "--drop-damaged");
         fixture.advance(1);
@@ -263,7 +263,7 @@ fn segments_that_only_their_indexes_show_after_a_crash_are_repaired_also_after_a
             fs::write(first.with_file_name(format!("{:020}.index", 3 * number)), []).unwrap();
         }
         if is_restored {
-            fixture.replace_by_restore("");
+            fixture.replace_by_restore(" --incomplete");
         }
         fixture.check().unwrap_err();
         repair(&fixture, "--drop-damaged");

@@ -100,7 +100,8 @@ impl Fixture {
         let archive = scratch.path().join("backup.tar.zst");
         let data = self.broker.data_dir();
         let arguments = format!("{} --data-dir {}", archive.display(), data.display());
-        run(&format!("backup {arguments}")).unwrap();
+        let accepted = if flags.contains("--incomplete") { " --incomplete" } else { "" };
+        run(&format!("backup {arguments}{accepted}")).unwrap();
         std::fs::remove_dir_all(data).unwrap();
         run(&format!("restore {arguments}{flags}")).unwrap();
     }
