@@ -83,6 +83,25 @@ fn the_config_adds_defaults_and_overrides_which_an_older_version_does_not_evade(
     assert_eq!(put(&client, "/config", twice).error(), (422, 42210));
 }
 
+/// As in Confluent's `Config.mergeConfigs`.
+#[test]
+fn each_default_and_override_comes_from_the_nearest_config_that_has_it() {
+    let (_broker, client) = start(&[]);
+    let global = json!({
+        "defaultMetadata": { "properties": { "global": "default" } },
+        "overrideMetadata": { "properties": { "a": "global" } },
+        "defaultRuleSet": rules(&["first"], "DEFAULT"),
+        "overrideRuleSet": rules(&["last"], "OVERRIDE"),
+    });
+    put(&client, "/config", global).ok();
+    let own_metadata = json!({ "properties": { "own": "default" } });
+    let own = json!({ "compatibility": "FULL", "defaultMetadata": own_metadata });
+    put(&client, "/config/s", own).ok();
+    let version = register(&client, "s", &fixed(1)).ok();
+    assert_eq!(version["metadata"]["properties"], json!({ "own": "default", "a": "global" }));
+    assert_eq!(column(&version["ruleSet"]["domainRules"], "type"), json!(["DEFAULT", "OVERRIDE"]));
+}
+
 #[test]
 fn a_requested_version_becomes_a_property_that_look_ups_need_not_give() {
     let (_broker, client) = start(&[]);

@@ -30,7 +30,7 @@ const KNOWN: [&str; 15] = [
 ];
 
 /// Without these, no schema is stored differently, and none is accepted that would be refused.
-const HARMLESS: [&str; 2] = ["aliasForDeks", "compatibilityPolicy"];
+const HARMLESS: [&str; 3] = ["aliasForDeks", "compatibilityPolicy", "provenanceAlgorithm"];
 
 /// The config of a subject or of a context.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -106,10 +106,14 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Takes each setting from the first layer that has it, and the contracts from the first layer
-    /// that exists. The result always has a level.
+    /// Takes each setting from the first layer that has it, like Confluent's `Config.mergeConfigs`.
+    /// The result always has a level.
     pub(crate) fn effective_config(&self, scope: &str) -> Config {
         let layers = || layers(scope).filter_map(|scope| self.configs.get(scope));
+        let mut unsupported = BTreeMap::new();
+        for (name, value) in layers().flat_map(|config| &config.unsupported) {
+            unsupported.entry(name.clone()).or_insert_with(|| value.clone());
+        }
         Config {
             level: Some(layers().find_map(|config| config.level).unwrap_or_default()),
             normalize: layers().find_map(|config| config.normalize),
@@ -118,7 +122,12 @@ impl Settings {
             validate_new_schemas: layers().find_map(|config| config.validate_new_schemas),
             validate_rules: layers().find_map(|config| config.validate_rules),
             compatibility_group: layers().find_map(|config| config.compatibility_group.clone()),
-            ..layers().next().cloned().unwrap_or_default()
+            default_metadata: layers().find_map(|config| config.default_metadata.clone()),
+            override_metadata: layers().find_map(|config| config.override_metadata.clone()),
+            default_rule_set: layers().find_map(|config| config.default_rule_set.clone()),
+            override_rule_set: layers().find_map(|config| config.override_rule_set.clone()),
+            unsupported,
+            offset: layers().next().and_then(|config| config.offset),
         }
     }
 
