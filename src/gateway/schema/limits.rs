@@ -68,6 +68,20 @@ impl TreeSize {
         self.objects * OBJECT_BYTES + self.values.min(VALUES_MAX) * VALUE_BYTES > self.bytes_max
     }
 
+    /// Runs `work`, whose tree is dropped when it ends and so no longer counts.
+    pub(super) fn transient<T, E>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let values = self.values;
+        let objects = self.objects;
+        // After a failure the counts tell whether memory was the cause.
+        let result = work(self)?;
+        self.values = values;
+        self.objects = objects;
+        Ok(result)
+    }
+
     fn check_memory(&self) -> Result<(), Exceeded> {
         if self.exceeds_memory() { Err(Exceeded::Memory(self.bytes_max)) } else { Ok(()) }
     }

@@ -5,15 +5,14 @@
 
 use prost::Message;
 use prost_reflect::{
-    Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage,
-    SerializeOptions, Value,
+    Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value,
 };
 
 use super::super::document;
 use super::super::error::InvalidRecord;
 use super::super::limits::{Output, TreeSize, descend};
 use super::super::varint::{read_size, write_size};
-use super::{Model, wire};
+use super::{Model, standard, wire};
 
 pub(crate) fn encode(
     model: &Model,
@@ -39,11 +38,7 @@ pub(crate) fn decode(
     check_convertible(model)?;
     let mut output = Output::for_payload(payload);
     let of = read_indexes(&model.file, &mut payload)?;
-    let message = read_message(&of, payload, 0, size)?;
-    // Confluent's REST proxy also prints the fields that have their default value.
-    let options = SerializeOptions::new().skip_default_fields(false);
-    let mut serializer = serde_json::Serializer::new(&mut output);
-    message.serialize_with_options(&mut serializer, &options).map_err(InvalidRecord::new)?;
+    standard::write(&of, payload, 0, size, &mut output)?;
     Ok(output.finish())
 }
 
@@ -98,7 +93,7 @@ pub(super) fn read_indexes(
     message.map_or_else(|| first_message(file), Ok)
 }
 
-fn read_message(
+pub(super) fn read_message(
     of: &MessageDescriptor,
     bytes: &[u8],
     depth: usize,
@@ -134,7 +129,11 @@ fn check_message(
     message.extensions().try_for_each(|(_, value)| check_value(value, depth, size))
 }
 
-fn check_value(value: &Value, depth: usize, size: &mut TreeSize) -> Result<(), InvalidRecord> {
+pub(super) fn check_value(
+    value: &Value,
+    depth: usize,
+    size: &mut TreeSize,
+) -> Result<(), InvalidRecord> {
     match value {
         Value::Message(message) => check_message(message, depth, size),
         Value::List(items) => items.iter().try_for_each(|item| check_value(item, depth, size)),

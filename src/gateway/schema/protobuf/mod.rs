@@ -6,6 +6,7 @@
 mod codec;
 mod compatibility;
 mod descriptor;
+mod fields;
 mod hyphens;
 mod known;
 mod link;
@@ -14,6 +15,7 @@ mod options;
 mod print;
 mod readable;
 mod renaming;
+mod standard;
 mod syntax;
 mod tokens;
 mod walk;

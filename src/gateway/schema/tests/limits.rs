@@ -142,7 +142,10 @@ fn protobuf_records_are_limited_also_inside_any() {
     assert_fails(decode(next(100)), "nesting exceeds");
     assert_fails(decode(any(2000)), "nesting exceeds");
     assert_fails(decode(vec![0x23; 100_000]), "nesting exceeds");
-    assert_fails(decode(b"\x1a\x00".repeat(100_001)), "objects exceeds");
+    assert_fails(decode(b"\x1a\x00".repeat(1_000_001)), "values exceeds");
+    let packed =
+        [length_delimited(0x0a, b"x/M"), length_delimited(0x12, &b"\x1a\x00".repeat(100_001))];
+    assert_fails(decode(length_delimited(0x12, &packed.concat())), "objects exceeds");
 }
 
 /// Each definition applies the next one `fan_out` times.
@@ -216,9 +219,41 @@ fn a_protobuf_tree_is_measured_before_it_is_built() {
     };
     let message = [0x0a, 0].repeat(2_000);
     for notation in [Notation::Standard, Notation::Readable] {
-        let error = render(&message, notation, 100_000).unwrap_err();
+        let error = render(&message, notation, 50_000).unwrap_err();
         assert!(error.needs_memory && error.cause.to_string().contains("highwater.memory.bytes"));
         assert_eq!(render(&message, notation, 2 << 20).unwrap().json.matches("[]").count(), 2_000);
         assert!(!render(&[0x0a], notation, 100_000).unwrap_err().needs_memory);
     }
+}
+
+#[test]
+fn many_small_protobuf_messages_take_memory_in_proportion_to_their_json() {
+    let text = "syntax = 'proto3';
+        message M { int64 big_id = 1; repeated M items = 2; map<int32, M> by_id = 3; M next = 4;
+            oneof choice { string text = 5; M other = 6; } optional bool flag = 7; }";
+    let schema = parse(Format::Protobuf, text);
+    let entry = |key: u8, id: u8| {
+        length_delimited(0x1a, &[&[0x08, key][..], &length_delimited(0x12, &[0x08, id])].concat())
+    };
+    let body = [
+        length_delimited(0x32, &[]),
+        length_delimited(0x12, &[0x08, 7, 0x2a, 3, b'a', b'b', b'c']).repeat(60_000),
+        entry(1, 1).repeat(20_000),
+        entry(1, 2),
+        length_delimited(0x22, &[0x08, 9]),
+        length_delimited(0x22, &[0x38, 0]),
+        length_delimited(0x2a, b"last"),
+    ];
+    let bytes = SchemaId::Number(1).frame(&[vec![0], body.concat()].concat());
+    let framed = RecordPart::Value.unframe_owned(&[], &bytes).unwrap();
+    let json = schema.render(framed, Notation::Standard, 3 << 20).unwrap().json;
+
+    let item = r#"{"bigId":"7","items":[],"byId":{},"text":"abc"}"#;
+    let expected = [
+        r#"{"bigId":"0","items":["#,
+        &vec![item; 60_000].join(","),
+        r#"],"byId":{"1":{"bigId":"2","items":[],"byId":{}}},"#,
+        r#""next":{"bigId":"9","items":[],"byId":{},"flag":false},"text":"last"}"#,
+    ];
+    assert!(json == expected.concat(), "{}", &json[json.len() - 300..]);
 }

@@ -4,7 +4,6 @@
 //! and so could not be written again as they were.
 
 mod example;
-mod fields;
 mod read;
 mod special;
 mod write;

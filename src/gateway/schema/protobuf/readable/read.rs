@@ -1,13 +1,10 @@
 //! From the wire format to readable JSON.
 
-use std::borrow::Cow;
-
 use prost::Message as _;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::Any;
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use super::fields::{Fields, Occurrence, read_content, wire_type};
 use super::special::Special;
 use super::{
     ANY, NULL_VALUE, TYPE_URL, UNKNOWN_FIELDS, VALUE, holds_null, is_ordinary, packed_type,
@@ -16,6 +13,7 @@ use super::{
 use crate::error::InvalidRecord;
 use crate::limits::{Output, TreeSize, descend};
 use crate::protobuf::codec::{first_message, read_indexes};
+use crate::protobuf::fields::{Fields, Occurrence, content, read_content, wire_type};
 use crate::protobuf::{Model, renaming};
 use crate::scalar::{quote, show_base64, show_float};
 use crate::varint::{read_unsigned, read_zigzag};
@@ -214,18 +212,6 @@ impl Reader<'_> {
 
     fn key(&mut self, separator: &str, name: &str) -> Result<(), InvalidRecord> {
         Ok(self.output.push([separator, &quote(name), ":"].concat())?)
-    }
-}
-
-/// The content of a singular field. Messages are merged, and of scalars the last counts.
-fn content<'a>(kind: &Kind, occurrences: &[Occurrence<'a>]) -> Cow<'a, [u8]> {
-    match (kind, occurrences) {
-        (Kind::Message(_), [_, _, ..]) => {
-            occurrences.iter().flat_map(|occurrence| occurrence.content).copied().collect()
-        }
-        (_, [.., last]) => last.content.into(),
-        (Kind::Message(_) | Kind::String | Kind::Bytes, []) => Cow::Borrowed(&[]),
-        (_, []) => Cow::Borrowed(&[0; 8]),
     }
 }
 

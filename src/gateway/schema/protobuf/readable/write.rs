@@ -8,7 +8,6 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::prost_types::Any;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use super::fields::{Fields, wire_type};
 use super::special::Special;
 use super::{
     ANY, NULL_VALUE, TYPE_URL, UNKNOWN_FIELDS, VALUE, holds_null, is_ordinary, packed_type,
@@ -18,6 +17,7 @@ use crate::document::{Json, Member};
 use crate::error::InvalidRecord;
 use crate::limits::TreeSize;
 use crate::protobuf::codec::{indexes, message_or_first};
+use crate::protobuf::fields::{Fields, wire_type};
 use crate::protobuf::{Model, renaming};
 use crate::scalar::{base64, float, integer};
 use crate::varint::write_zigzag;

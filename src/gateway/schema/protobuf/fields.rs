@@ -1,9 +1,10 @@
 //! The fields of one encoded message, without their content decoded.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
-use prost::encoding::{WireType, decode_key};
-use prost_reflect::{FieldDescriptor, MessageDescriptor};
+use prost::encoding::{WireType, decode_key, encode_key, encode_varint};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use crate::error::InvalidRecord;
 use crate::limits::{TreeSize, descend};
@@ -58,6 +59,32 @@ impl<'a> Fields<'a> {
         }
         let start = self.known.partition_point(|occurrence| occurrence.number < number);
         &self.known[start..self.known.partition_point(|occurrence| occurrence.number <= number)]
+    }
+}
+
+impl Occurrence<'_> {
+    /// Appends the field as it is on the wire.
+    pub(super) fn encode(&self, output: &mut Vec<u8>) {
+        encode_key(self.number, self.wire_type, output);
+        if self.wire_type == WireType::LengthDelimited {
+            encode_varint(self.content.len() as u64, output);
+        }
+        output.extend(self.content);
+        if self.wire_type == WireType::StartGroup {
+            encode_key(self.number, WireType::EndGroup, output);
+        }
+    }
+}
+
+/// The content of a singular field. Messages are merged, and of scalars the last counts.
+pub(super) fn content<'a>(kind: &Kind, occurrences: &[Occurrence<'a>]) -> Cow<'a, [u8]> {
+    match (kind, occurrences) {
+        (Kind::Message(_), [_, _, ..]) => {
+            occurrences.iter().flat_map(|occurrence| occurrence.content).copied().collect()
+        }
+        (_, [.., last]) => last.content.into(),
+        (Kind::Message(_) | Kind::String | Kind::Bytes, []) => Cow::Borrowed(&[]),
+        (_, []) => Cow::Borrowed(&[0; 8]),
     }
 }
 
