@@ -54,7 +54,7 @@ impl TotalLag {
         let mut lags = Vec::new();
         for position in positions {
             match (position.committed, position.log) {
-                (Some(committed), Some((_, end))) => lags.push(Some(between(committed, end))),
+                (Some(committed), Some(log)) => lags.push(Some(unread(committed, log))),
                 (Some(_), None) => return Self::default(),
                 (None, _) if position.hides_lag() => lags.push(None),
                 (None, _) => {}
@@ -73,6 +73,11 @@ impl fmt::Display for TotalLag {
             Some(records) => write!(f, "{records}"),
         }
     }
+}
+
+/// The lag of a reader at `position`. Records that have been deleted are not waiting to be read.
+pub fn unread(position: Offset, (start, end): LogRange) -> i64 {
+    between(position.max(start), end)
 }
 
 /// The number of offsets from `position` to `end`. It is not negative, although a client can commit
@@ -94,6 +99,12 @@ mod tests {
             log: log.map(|(start, end)| (Offset::new(start), Offset::new(end))),
         });
         TotalLag::of_consumer_group(positions).to_string()
+    }
+
+    #[test]
+    fn deleted_records_are_no_lag() {
+        assert_eq!(total(&[(Some(100), Some((10_000, 10_000)))]), "0");
+        assert_eq!(total(&[(Some(100), Some((9_000, 10_000)))]), "1000");
     }
 
     #[test]

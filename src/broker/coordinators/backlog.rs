@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use highwater_env::{Clock, SystemClock};
 use highwater_metadata::{Image, Topic};
 use highwater_observe::debug;
+use highwater_types::lag::{LogRange, between};
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
@@ -46,7 +47,8 @@ wire_structs! {
 
     #[derive(Copy)]
     struct Backlog {
-        high_watermark: Offset,
+        /// The high watermark, less the number of records from the position on that are deleted.
+        end: Offset,
         has_timestamp: bool,
         /// That of the first unread record.
         timestamp: Timestamp,
@@ -115,8 +117,9 @@ impl Coordinators {
             let image = coordinators.metadata.image();
             let mut reader = BacklogReader::new(&coordinators, RemoteBacklogs::new());
             let read = |Position { topic, index, offset }| {
-                let is_late = clock.monotonic() >= REMOTE_TIMESTAMPS_TIMEOUT;
-                let offset = if is_late { Position::WITHOUT_AGE } else { offset };
+                if clock.monotonic() >= REMOTE_TIMESTAMPS_TIMEOUT {
+                    reader.timestamp_lookups = TIMESTAMP_LOOKUPS_MAX;
+                }
                 reader.read(image.topic_by_id(topic)?, index, offset)
             };
             request.positions.into_iter().map(read).collect()
@@ -148,13 +151,14 @@ impl<'a> BacklogReader<'a> {
         if lookup.lacks_leader() && partitions.deployment.leaders_can_move() {
             return self.remote.get(&Position { topic: topic.id, index, offset }).copied();
         }
-        let high_watermark = known_high_watermark(&lookup)?;
+        let (log_start, high_watermark) = known_range(&lookup)?;
+        let end = high_watermark.plus(-between(offset, log_start));
         let timestamp = match lookup {
-            Lookup::Open(open) if high_watermark > offset => self.timestamp_of(&open, offset),
+            Lookup::Open(open) if end > offset => self.timestamp_of(&open, offset),
             _ => None,
         };
         let has_timestamp = timestamp.is_some();
-        Some(Backlog { high_watermark, has_timestamp, timestamp: timestamp.unwrap_or_default() })
+        Some(Backlog { end, has_timestamp, timestamp: timestamp.unwrap_or_default() })
     }
 
     fn timestamp_of(&mut self, partition: &Partition, offset: Offset) -> Option<Timestamp> {
@@ -172,11 +176,17 @@ impl<'a> BacklogReader<'a> {
     }
 }
 
-/// The high watermark, if it is known without opening the log.
-fn known_high_watermark(partition: &Lookup) -> Option<Offset> {
+/// The log start offset and the high watermark, if they are known without opening the log.
+fn known_range(partition: &Lookup) -> Option<LogRange> {
     match partition {
-        Lookup::Open(open) if !open.is_retired() => Some(open.offsets().high_watermark),
-        Lookup::Closed(closed) => closed.checkpointed_high_watermark(),
+        Lookup::Open(open) if !open.is_retired() => {
+            let offsets = open.offsets();
+            Some((offsets.view.log_start, offsets.high_watermark))
+        }
+        Lookup::Closed(closed) => {
+            let end = closed.checkpointed_high_watermark()?;
+            Some((closed.checkpointed_log_start_offset().min(end), end))
+        }
         Lookup::Open(_) | Lookup::Unknown => None,
     }
 }

@@ -151,7 +151,7 @@ fn group_lag(overview: GroupOverview, image: &Image, reader: &mut BacklogReader<
     let partitions = offsets.into_iter().map(|(partition, committed)| {
         let topic = image.topic(partition.topic.as_str());
         let backlog = topic.and_then(|topic| reader.read(topic, partition.partition, committed));
-        let lag = backlog.map(|backlog| between(committed, backlog.high_watermark));
+        let lag = backlog.map(|backlog| between(committed, backlog.end));
         let waiting_since = backlog.and_then(Backlog::waiting_since);
         PartitionLag { partition, committed, lag, waiting_since }
     });

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_config::Layers;
-use highwater_coordinator::GroupId;
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_coordinator::groups::{GroupOverview, GroupSummary};
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
+use highwater_coordinator::{GroupId, REDRIVE_GROUP_PREFIX};
 use highwater_types::TopicName;
 use highwater_types::lag::TotalLag;
 
@@ -109,6 +109,9 @@ impl Selection {
         for group in shard.machine.summaries(shard.hard) {
             if !is_first_pass && self.series_left < SERIES_PER_GROUP {
                 return;
+            }
+            if group.id.starts_with(REDRIVE_GROUP_PREFIX) {
+                continue;
             }
             let (priority, offsets, series) = priority_and_cost(shard, &group);
             if is_first_pass {

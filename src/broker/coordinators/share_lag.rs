@@ -86,7 +86,7 @@ impl SharePositions {
             Some(SharePartitionLag {
                 partition: TopicPartition { topic: topic.name.clone(), partition: at.partition },
                 start_offset: position.map(|position| position.start_offset),
-                lag: backlog.and_then(|backlog| position?.lag(backlog.high_watermark)),
+                lag: backlog.and_then(|backlog| position?.lag(backlog.end)),
             })
         });
         let mut partitions: Vec<_> = partitions.collect();

@@ -7,7 +7,7 @@ use highwater_kafka_client::{
     Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset, Topics,
 };
 use highwater_log::Isolation;
-use highwater_types::lag::between;
+use highwater_types::lag::unread;
 use highwater_types::{Offset, PartitionIndex};
 
 use crate::CommandError;
@@ -26,7 +26,7 @@ pub(crate) struct LogOffsets {
 
 /// The number of offsets that a group has yet to consume.
 pub(crate) fn lag(committed: Offset, log_offsets: LogOffsets) -> i64 {
-    between(committed, log_offsets.high_watermark)
+    unread(committed, (log_offsets.log_start_offset, log_offsets.high_watermark))
 }
 
 /// The positions of a share group. Kafka's protocol reports no lag without a start offset, but a
@@ -47,10 +47,15 @@ pub(crate) async fn share_offsets(
         offsets.push(ShareOffset { partition, start_offset: None, lag: None });
     }
     offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
-    let logs = log_offsets(cluster, &unstarted).await?;
+    let unstarted = BTreeSet::from_iter(unstarted);
+    let behind = offsets.iter().filter(|position| position.lag.is_some_and(|lag| lag > 0));
+    let behind = behind.map(|position| &position.partition);
+    let logs = log_offsets(cluster, behind.chain(&unstarted)).await?;
     for position in &mut offsets {
+        // A stored start offset follows the log start offset only at the group's next fetch.
         if let Some(log) = logs.get(&position.partition) {
-            position.lag = Some(lag(log.log_start_offset, *log));
+            let whole_log = lag(log.log_start_offset, *log);
+            position.lag = Some(position.lag.map_or(whole_log, |lag| lag.min(whole_log)));
         }
     }
     Ok(offsets)

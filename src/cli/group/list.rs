@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::Args;
+use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, ListedGroup, Topics};
 use highwater_types::lag::{ConsumerPosition, TotalLag};
@@ -31,6 +32,9 @@ pub struct ListArguments {
     /// Show only groups of these types: classic, consumer, share, streams
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',')]
     types: Vec<String>,
+    /// Also show the groups that hold the positions of redrives
+    #[arg(long)]
+    internal: bool,
     #[command(flatten)]
     output: OutputArguments,
     #[command(flatten)]
@@ -57,6 +61,9 @@ pub(super) async fn list(
     let listed = cluster.list_groups(&states, &arguments.types).await;
     let mut rows = Vec::new();
     for listed in listed? {
+        if listed.group.starts_with(REDRIVE_GROUP_PREFIX) && !arguments.internal {
+            continue;
+        }
         // Skip a group that was deleted after it was listed.
         if let Some(row) = describe_row(&mut cluster, listed).await? {
             rows.push(row);

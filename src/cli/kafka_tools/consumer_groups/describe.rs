@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use highwater_kafka_client::{
     Cluster, CommittedOffset, Coordinated, GroupDescription, GroupMember, PartitionKey,
 };
+use highwater_types::lag::between;
 
 use super::selected;
 use super::table::{NAME, NUMBER, PARTITION, Table, UNPADDED, Width, or_dash};
@@ -99,7 +100,9 @@ async fn write_offsets(
         or_dash(logs.get(*key).map(|log| log.high_watermark))
     });
     table.column("LAG", NUMBER, |(key, one)| {
-        or_dash(offset(one).zip(logs.get(*key)).map(|(offset, log)| lag::lag(offset, *log)))
+        // Kafka's tool also counts the records that have been deleted.
+        let end = logs.get(*key).map(|log| log.high_watermark);
+        or_dash(offset(one).zip(end).map(|(offset, end)| between(offset, end)))
     });
     table.column("CONSUMER-ID", NAME, |(_, one)| or_dash(one.owner.map(|member| &member.id)));
     table.column("HOST", NAME, |(_, one)| or_dash(one.owner.map(|member| &member.host)));

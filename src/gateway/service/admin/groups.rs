@@ -8,6 +8,7 @@ use highwater_broker::session::{
     Denied, DescribableLogs, GroupRequestError, MetadataView, Session, Sizes, StreamsRequestError,
     TopicRef,
 };
+use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_coordinator::forwarding::listings::{CommittedOffset, ListGroups, ListedGroup};
 use highwater_coordinator::groups::admin_requests::{
     self, AdminRequest, DescribedGroup, DescribedMember,
@@ -88,7 +89,8 @@ pub struct AssignedPartition {
     pub partition: i32,
 }
 
-/// The groups that the caller may describe, sorted by id. Opens no log.
+/// The groups that the caller may describe, sorted by id, without those that only hold the
+/// position of a redrive. Opens no log.
 pub async fn list(session: &Session) -> Result<Vec<GroupListing>, ApiError> {
     list_in(session, None).await
 }
@@ -106,7 +108,9 @@ pub async fn list_in(
     let all_logs = topic.is_none().then(|| Arc::clone(&logs));
     let is_of_topic = topic.is_some();
     let visit = move |listed: &mut Vec<GroupListing>, group: ListedGroup| {
-        let listing = (group.group_type != "share").then(|| listing(&logs, &metadata, group));
+        let is_consumer =
+            group.group_type != "share" && !group.id.starts_with(REDRIVE_GROUP_PREFIX);
+        let listing = is_consumer.then(|| listing(&logs, &metadata, group));
         listed.extend(listing.filter(|listing| !is_of_topic || !listing.topics.is_empty()));
     };
     let listed = session.fold_groups(ListGroups { has_offsets: true, topic }, Vec::new(), visit);

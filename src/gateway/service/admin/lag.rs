@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::{DescribableLogs, MetadataView, Session, Sizes};
 use highwater_coordinator::groups::admin_requests;
-use highwater_types::lag::{TotalLag, between};
+use highwater_types::lag::{TotalLag, unread};
 use highwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -22,7 +22,7 @@ pub struct PartitionLag {
     pub committed_offset: Option<i64>,
     /// The high watermark; null if the partition is offline.
     pub end_offset: Option<i64>,
-    /// Null if either offset is.
+    /// Without the records that have been deleted. Null if either offset is.
     pub lag: Option<i64>,
     /// The member to which it is assigned.
     pub member_id: Option<String>,
@@ -44,18 +44,19 @@ pub async fn of_group(
     }
     let partitions: Vec<_> = owners.keys().copied().collect();
     let ends = offsets::find(session, &partitions, OffsetQuery::Latest).await;
-    let lags = owners.into_iter().zip(ends).map(|(((topic, partition), owner), end)| {
+    let starts = offsets::find(session, &partitions, OffsetQuery::Earliest).await;
+    let logs = starts.into_iter().zip(ends);
+    let lags = owners.into_iter().zip(logs).map(|(((topic, partition), owner), (start, end))| {
         let key = (topic.to_owned(), partition);
         let committed_offset = committed.get(&key).copied();
         let end_offset = end.ok().flatten();
+        let log = start.ok().flatten().map(Offset::new).zip(end_offset.map(Offset::new));
         PartitionLag {
             topic: key.0,
             partition,
             committed_offset,
             end_offset,
-            lag: committed_offset
-                .zip(end_offset)
-                .map(|(committed, end)| between(Offset::new(committed), Offset::new(end))),
+            lag: committed_offset.zip(log).map(|(offset, log)| unread(Offset::new(offset), log)),
             member_id: owner.map(|member| member.member_id.clone()),
         }
     });

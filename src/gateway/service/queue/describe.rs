@@ -187,18 +187,13 @@ pub(super) async fn partitions(
     let states = group.record_states(&topics).await;
     let ends = offsets::find(session, &names, OffsetQuery::Latest).await;
     let starts_at_earliest = group.starts_at_earliest();
-    let has_added = known.iter().zip(&topics).any(|(a, b)| a.partitions() != b.partitions());
     let is_added = |name: &str, index: i32| {
         let topic = known.iter().find(|topic| topic.topic().0.as_str() == name);
         topic.is_some_and(|topic| {
             topic.partitions().binary_search(&PartitionIndex::new(index)).is_err()
         })
     };
-    let starts = match starts_at_earliest || has_added {
-        true => offsets::find(session, &names, OffsetQuery::Earliest).await,
-        false => Vec::new(),
-    };
-    let mut starts = starts.into_iter();
+    let mut starts = offsets::find(session, &names, OffsetQuery::Earliest).await.into_iter();
     let rows = names.into_iter().zip(positions).zip(states).zip(ends);
     let rows = rows.map(|((((topic, partition), position), states), end)| {
         let position = position.ok();
@@ -206,16 +201,22 @@ pub(super) async fn partitions(
         // Until a start offset is stored, no record has been finished.
         let is_untouched = position.is_some_and(|position| position.start_offset.is_none())
             && (starts_at_earliest || is_added(topic, partition));
-        let start = starts.next().and_then(|start| start.ok().flatten()).filter(|_| is_untouched);
+        let start = starts.next().and_then(|start| start.ok().flatten());
         let whole_log =
             start.zip(end_offset).map(|(start, end)| between(Offset::new(start), Offset::new(end)));
+        let lag = match position.and_then(|position| position.lag) {
+            // A stored start offset follows the log start offset only at the group's next fetch.
+            Some(lag) => Some(lag.min(whole_log.unwrap_or(lag))),
+            None if is_untouched => whole_log,
+            None => None,
+        };
         let counts = states.unwrap_or_default();
         QueuePartition {
             topic: topic.to_owned(),
             partition,
             start_offset: position.and_then(|position| position.start_offset).map(Offset::get),
             end_offset,
-            lag: position.and_then(|position| position.lag).or(whole_log),
+            lag,
             in_flight: counts.acquired,
             in_backoff: counts.waiting,
             awaiting_dead_letter: counts.archiving,
