@@ -23,6 +23,7 @@ pub(crate) mod stores;
 #[cfg(test)]
 mod test_fixtures;
 pub mod tls;
+pub mod usable;
 mod x509;
 
 pub use self::client::ClientSecurity;

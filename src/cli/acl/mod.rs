@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use clap::{ArgGroup, Args, Subcommand};
 use highwater_kafka_client::Route;
 use highwater_security::acl::{Acl, AclFields, MATCH, Operation, PatternType, Permission};
+use highwater_security::usable::check_acl;
 use serde_json::{Value, json};
 
 use self::arguments::{FilterArguments, RESOURCE, ResourceArguments, parse_operation};
@@ -15,7 +16,6 @@ use super::CommandError;
 use super::connect::{self, ConnectionArguments};
 use super::output::format::OutputArguments;
 use super::output::table::Table;
-use crate::output::progress::note;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
@@ -134,13 +134,6 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
     let permission = if arguments.deny { Permission::Deny } else { Permission::Allow };
     let mut acls = Vec::new();
     for principal in &arguments.principal {
-        if let Some((kind, name)) = principal.split_once(':')
-            && kind != "User"
-            && kind.eq_ignore_ascii_case("User")
-        {
-            let name = name.escape_debug();
-            note(&format!("warning: the type is case-sensitive; a login is User:{name}"));
-        }
         for operation in &arguments.operation {
             let acl = Acl::validated(AclFields {
                 resource_type: resource.resource_type.code(),
@@ -154,10 +147,7 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
             acls.push(acl.map_err(|error| CommandError::Usage(error.to_string()))?);
         }
     }
-    if acls.iter().any(|acl| acl.host.matches_nothing()) {
-        let text = "--host must be an IP address, a CIDR range or *; a host name would never match";
-        return Err(CommandError::Usage(text.to_owned()));
-    }
+    acls.iter().try_for_each(check_acl).map_err(|error| CommandError::Usage(error.to_string()))?;
     let mut cluster = arguments.common.address.cluster().await?;
     cluster.on(Route::Controller, async |client| client.create_acls(&acls).await).await?;
     Ok(acls)

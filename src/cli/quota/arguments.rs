@@ -10,7 +10,7 @@ use crate::CommandError;
 pub(super) struct EntityArguments {
     /// A user: the principal's name, without User:
     #[arg(long, value_name = "NAME")]
-    user: Option<String>,
+    pub(super) user: Option<String>,
     /// Each user that has no quota of its own
     #[arg(long, conflicts_with = "user")]
     default_user: bool,
@@ -47,9 +47,8 @@ impl EntityArguments {
             let text = "select whom the quota is for, with --user, --client-id, --ip or a --default- option";
             return Err(CommandError::Usage(text.to_owned()));
         }
-        if self.user.as_deref().is_some_and(|name| name.starts_with("User:") || name == "<default>")
-        {
-            let text = "--user takes a name without User:; for the default, use --default-user";
+        if self.user.as_deref() == Some("<default>") {
+            let text = "--user takes a name; for the default, use --default-user";
             return Err(CommandError::Usage(text.to_owned()));
         }
         Entity::parse(self.parts()).map_err(|error| CommandError::Usage(error.to_string()))

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use highwater_kafka_client::Route;
 use highwater_security::quota::{Entity, EntityType, FilterComponent, Quota, QuotaKey};
+use highwater_security::usable::check_user_name;
 use serde_json::{Value, json};
 
 use self::arguments::{EntityArguments, parse_key, parse_setting};
@@ -115,6 +116,9 @@ async fn list(arguments: &ListArguments) -> Result<Vec<Quota>, CommandError> {
 
 async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
     let entity = arguments.entity.entity()?;
+    if let Some(user) = &arguments.entity.user {
+        check_user_name(user).map_err(|error| CommandError::Usage(error.to_string()))?;
+    }
     let mut quotas = Vec::new();
     for &(key, value) in &arguments.settings {
         if !key.applies_to(&entity) {

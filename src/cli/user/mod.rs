@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use highwater_env::{self as env, SystemRandom};
 use highwater_kafka_client::CredentialChange;
 use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
+use highwater_security::usable::check_user_name;
 use highwater_security::{Secret, read_secret};
 use serde_json::json;
 
@@ -111,6 +112,7 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
 
 async fn create(arguments: &PasswordArguments) -> Result<(), CommandError> {
     let name = &arguments.name;
+    check_user_name(name).map_err(|error| CommandError::Usage(error.to_string()))?;
     let password = arguments.password()?;
     let mut store = arguments.store.open().await?;
     if !store.describe(Some(name)).await?.is_empty() {

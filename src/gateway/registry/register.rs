@@ -64,6 +64,11 @@ impl Registry {
         rights::authorize_registration(session, &candidate.subject)?;
         if self.state().versions(&candidate.subject).next().is_none() {
             rights::authorize_new_subject(session, &candidate.subject)?;
+            // No serializer would find it. An import must copy whatever the source has.
+            if wanted.id.is_none() && candidate.subject.trim() != candidate.subject {
+                let cause = "it starts or ends with white space";
+                return Err(errors::invalid_subject(&candidate.subject, cause));
+            }
         }
         if wanted.id.is_some() {
             rights::authorize_import(session)?;

@@ -6,6 +6,7 @@ use highwater_broker::session::{AclError, Session};
 use highwater_security::acl::{
     ANY, Acl, AclFields, AclFilter, MATCH, Operation, PatternType, Permission, ResourceType,
 };
+use highwater_security::usable::check_acl;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -120,7 +121,9 @@ impl AclBinding {
             operation: parse("operation", &self.operation, Operation::ALL)?.code(),
             permission: parse("permission", &self.permission, Permission::ALL)?.code(),
         };
-        Acl::validated(fields).map_err(|error| ApiError::new(INVALID, error))
+        let acl = Acl::validated(fields).map_err(|error| ApiError::new(INVALID, error))?;
+        check_acl(&acl).map_err(|error| ApiError::new(INVALID, error))?;
+        Ok(acl)
     }
 }
 

@@ -7,6 +7,7 @@ use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
 use highwater_metadata::quotas::{QuotaChange, QuotaChangeError};
 use highwater_security::quota::Quota;
+use highwater_security::usable::check_user_name;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -56,6 +57,12 @@ pub async fn alter(
 ) -> Result<(), ApiError> {
     use QuotaChangeError::*;
     entity.values().flatten().try_for_each(|name| check_length("the name of an entity", name))?;
+    // Such a quota can still be removed.
+    if let Some(Some(user)) = entity.get("user")
+        && values.values().any(Option::is_some)
+    {
+        check_user_name(user).map_err(|error| ApiError::new(INVALID, error))?;
+    }
     blocking(session, move |session| {
         let change = QuotaChange {
             entity: entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref())).collect(),

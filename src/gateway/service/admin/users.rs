@@ -10,6 +10,7 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_security::sasl::scram::{
     InvalidCredential, SaltedPassword, ScramMechanism, ScramUser,
 };
+use highwater_security::usable::check_user_name;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -63,6 +64,11 @@ pub async fn set_password(
     }
     let iterations = iterations.unwrap_or(SaltedPassword::DEFAULT_ITERATIONS);
     blocking(session, move |session| {
+        if let Err(error) = check_user_name(&name)
+            && session.describe_scram_users()?.credentials(&name).is_empty()
+        {
+            return Err(ApiError::new(INVALID, error));
+        }
         for mechanism in mechanisms {
             let SaltedPassword { salt, salted, .. } =
                 SaltedPassword::new(mechanism, &password, iterations, &SystemRandom);
