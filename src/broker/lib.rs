@@ -24,6 +24,7 @@
 //! - `activity`: the connections of clients, and the history of the load.
 //! - `share`: record delivery to share groups.
 //! - `redrive`: lists, redrives and purges dead letters.
+//! - `key_placement`: chooses the partition of a key that a person produces.
 //! - `recall`: makes a tiered topic local again.
 //! - `peer_routes`: the handlers of requests from other brokers.
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.
@@ -49,6 +50,7 @@ mod deployment;
 mod dynamic_config;
 mod hosting;
 mod internal_topics;
+pub mod key_placement;
 mod lifecycle;
 mod listeners;
 mod log_dir;
@@ -115,8 +117,8 @@ pub use self::data::produce::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced, Unchecked,
     UnknownOutcome,
 };
-pub use self::dead_letters::DeadLetterCounts;
 use self::dead_letters::DeadLetters;
+pub use self::dead_letters::{DeadLetterCounts, check_dead_letter_topic};
 pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};

@@ -57,7 +57,7 @@ pub use highwater_records::{
 };
 pub use leader_epochs::LeaderEpochs;
 pub use loss::{SKIPPED_OFFSETS, covers_loss};
-pub use partitioner::partition_of;
+pub use partitioner::{librdkafka_partition_of, partition_of};
 pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::batches::{BatchQuery, BatchRead, BatchSpan};

@@ -26,6 +26,11 @@ pub fn partition_of(key: &[u8], count: usize) -> usize {
     positive.unsigned_abs() as usize % count.max(1)
 }
 
+/// The partition that librdkafka, and so kcat, chooses for `key` by default.
+pub fn librdkafka_partition_of(key: &[u8], count: usize) -> usize {
+    crc32fast::hash(key) as usize % count.max(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,6 +10,7 @@ mod ids;
 pub mod lag;
 mod names;
 mod numbers;
+mod spaced_json;
 mod transactions;
 pub mod wire;
 
@@ -18,6 +19,7 @@ pub use names::{InvalidTopicName, TopicName, TopicPartition};
 pub use numbers::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
+pub use spaced_json::spaced_json;
 pub use transactions::{
     ProducerIdAndEpoch, TransactionMarker, TransactionResult, TransactionVersion,
 };

@@ -40,6 +40,7 @@ use self::remote::{AppendDeadLetters, AppendedDeadLetters};
 pub(super) use self::search::find_written_dead_letters;
 pub use self::stats::DeadLetterCounts;
 use self::stats::Stats;
+pub use self::target::check_dead_letter_topic;
 use self::target::{Target, TargetError};
 use super::Broker;
 use super::context::Context;

@@ -155,6 +155,11 @@ fn needed_overrides(
     needed
 }
 
+/// Returns why an existing topic with these overrides cannot be named as a dead-letter topic.
+pub fn check_dead_letter_topic(name: &str, overrides: &Overrides) -> Result<(), String> {
+    check(name, overrides).map_err(|error| error.to_string())
+}
+
 fn check(name: &str, overrides: &Overrides) -> Result<(), TargetError> {
     if !accepts_dead_letters(overrides) {
         return Err(TargetError::NotEnabled(name.to_owned()));

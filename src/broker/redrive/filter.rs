@@ -1,6 +1,6 @@
 //! Selects dead letters.
 
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, spaced_json};
 use serde_json::{Value, json};
 
 use super::{Cause, Letter};
@@ -16,6 +16,9 @@ pub struct Filter {
     pub contains: Option<String>,
     /// `NAME` or `NAME=VALUE`.
     pub header: Option<String>,
+    /// A part of the reason, of the value, or of the value's JSON as the console spaces it.
+    /// `contains` cannot mean this, because stored positions would then cover further dead letters.
+    pub text: Option<String>,
     /// One place in the dead-letter topic.
     pub at: Option<(PartitionIndex, Offset)>,
 }
@@ -23,7 +26,7 @@ pub struct Filter {
 impl Filter {
     /// True if a pointer must be resolved before [`Filter::matches`] can decide on it.
     pub(super) fn reads_content(&self) -> bool {
-        self.key.is_some() || self.contains.is_some() || self.header.is_some()
+        [&self.key, &self.contains, &self.header, &self.text].into_iter().any(Option::is_some)
     }
 
     /// Checks the conditions that do not depend on the record's content.
@@ -36,10 +39,7 @@ impl Filter {
     /// `partition` is that of the dead-letter topic.
     pub fn matches(&self, partition: PartitionIndex, letter: &Letter) -> bool {
         let record = &letter.record;
-        let contains = |text: &String| {
-            let value = record.value.as_deref().unwrap_or_default();
-            text.is_empty() || value.windows(text.len()).any(|part| part == text.as_bytes())
-        };
+        let value = record.value.as_deref().unwrap_or_default();
         let has_header = |wanted: &String| {
             record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
                 Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
@@ -48,16 +48,17 @@ impl Filter {
         };
         self.may_match(partition, letter)
             && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
-            && self.contains.as_ref().is_none_or(contains)
+            && self.contains.as_ref().is_none_or(|text| contains(value, text))
+            && self.text.as_ref().is_none_or(|text| shows(letter, text))
             && self.header.as_ref().is_none_or(has_header)
     }
 
     /// The stored form, in the id of a redrive's consumer group. Empty without conditions.
     pub(super) fn encode(&self) -> String {
-        let Self { topic, cause, key, contains, header, at } = self;
+        let Self { topic, cause, key, contains, header, text, at } = self;
         let at = at.map(|(partition, offset)| format!("{partition}:{offset}"));
         let cause = cause.map(Cause::name);
-        let mut all = json!({"at": at, "cause": cause, "contains": contains, "header": header, "key": key, "topic": topic});
+        let mut all = json!({"at": at, "cause": cause, "contains": contains, "header": header, "key": key, "text": text, "topic": topic});
         let conditions = all.as_object_mut().expect("an object");
         conditions.retain(|_, value| !value.is_null());
         if conditions.is_empty() { String::new() } else { all.to_string() }
@@ -73,6 +74,7 @@ impl Filter {
             key: get("key"),
             contains: get("contains"),
             header: get("header"),
+            text: get("text"),
             at: get("at").and_then(|text| {
                 let (partition, offset) = text.split_once(':')?;
                 let partition = PartitionIndex::new(partition.parse().ok()?);
@@ -81,6 +83,17 @@ impl Filter {
         };
         (filter.encode() == text).then_some(filter)
     }
+}
+
+fn shows(letter: &Letter, text: &str) -> bool {
+    let value = letter.record.value.as_deref().unwrap_or_default();
+    letter.reason.as_ref().is_some_and(|reason| reason.contains(text))
+        || contains(value, text)
+        || spaced_json(value).is_some_and(|json| contains(&json, text))
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    text.is_empty() || bytes.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
 #[cfg(test)]
@@ -98,6 +111,9 @@ mod tests {
         assert_eq!(Filter::decode(stored), Some(filter));
         let at = Some((PartitionIndex::new(2), Offset::new(17)));
         assert_eq!(Filter::decode(r#"{"at":"2:17"}"#), Some(Filter { at, ..Filter::default() }));
+        let text = Some("timeout".to_owned());
+        let by_text = Filter { text, ..Filter::default() };
+        assert_eq!(Filter::decode(r#"{"text":"timeout"}"#), Some(by_text));
         assert_eq!(Filter::decode(""), Some(Filter::default()));
         for other in ["-eu", "{}", "[1]", r#"{"newer":"condition"}"#] {
             assert_eq!(Filter::decode(other), None, "{other}");

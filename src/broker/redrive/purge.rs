@@ -26,6 +26,8 @@ pub struct PurgeOptions {
 pub struct Purged<E> {
     pub deleted: u64,
     pub kept: Vec<Kept>,
+    /// As the cursor of another run, it limits that to the dead letters that this request has seen.
+    pub extent: Option<String>,
     /// `None` if the run is complete.
     pub cursor: Option<String>,
     /// What has stopped the purge after it had deleted some records. The next one fails with it.
@@ -67,6 +69,7 @@ pub async fn purge<A: Access>(
             remaining.start_with(&cursor);
         }
     }
+    let extent = remaining.to_cursor();
     let mut purge =
         Purge { scan, positions, remaining, ends: BTreeMap::new(), deleted: 0, kept: Vec::new() };
     let error = match purge.run().await {
@@ -77,7 +80,7 @@ pub async fn purge<A: Access>(
         purge.scan.access.delete_records(&of.topic, &purge.ends).await?;
     }
     let cursor = purge.remaining.to_cursor();
-    Ok(Purged { deleted: purge.deleted, kept: purge.kept, cursor, error })
+    Ok(Purged { deleted: purge.deleted, kept: purge.kept, extent, cursor, error })
 }
 
 impl<A: Access> Purge<'_, A> {

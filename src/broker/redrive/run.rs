@@ -38,6 +38,8 @@ pub struct Redriven<E> {
     /// The number of records by target topic.
     pub by_topic: BTreeMap<String, u64>,
     pub lost: u64,
+    /// As the cursor of another run, it limits that to the dead letters that this request has seen.
+    pub extent: Option<String>,
     /// `None` if the run is complete.
     pub cursor: Option<String>,
     /// What has stopped the request after it had redriven some records.
@@ -78,6 +80,7 @@ pub async fn redrive<A: Access>(
         scan.access.init_transactions(&Positions::group_id(&of.group, &Filter::default())).await?;
     }
     let positions = scan.positions().await?;
+    let extent = offsets.to_cursor();
     let mut remaining = offsets;
     for (partition, range) in &mut remaining.0 {
         range.start = range.start.max(positions.resume_at(&options.filter, *partition));
@@ -100,6 +103,7 @@ pub async fn redrive<A: Access>(
     Ok(Redriven {
         by_topic: run.by_topic,
         lost: run.lost,
+        extent,
         cursor: run.remaining.to_cursor(),
         error,
     })

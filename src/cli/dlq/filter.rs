@@ -21,6 +21,9 @@ pub(super) struct FilterArguments {
     /// Only records with this header
     #[arg(long, value_name = "NAME[=VALUE]")]
     header: Option<String>,
+    /// Only records whose reason or value contains this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    text: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -42,6 +45,7 @@ impl FilterArguments {
             key: self.key.clone(),
             contains: self.contains.clone(),
             header: self.header.clone(),
+            text: self.text.clone(),
             at: None,
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use highwater_broker::key_placement::{KeyPlacement, KeySample};
 use highwater_config::DELIVERY_MODE;
 use highwater_env::{Clock, Random, SystemClock, SystemRandom};
 use highwater_kafka::ErrorCode;
@@ -19,7 +20,7 @@ use highwater_types::PartitionIndex;
 use super::parse::Line;
 use super::{AcksName, CodecName, ProduceArguments};
 use crate::CommandError;
-use crate::consume::consumer::select_partitions;
+use crate::consume::consumer::{RangeReader, select_partitions};
 use crate::output::progress::{Progress, note};
 use crate::record::Header;
 
@@ -60,6 +61,9 @@ pub(crate) struct Sender<'a> {
     producer: Producer,
     clock: SystemClock,
     partitions: Vec<PartitionIndex>,
+    key_placement: KeyPlacement,
+    /// Present while the topic has yet to be asked for `key_placement`, which the first key does.
+    unsampled: Option<Cluster>,
     /// The index into `partitions` of the last record without a key.
     round_robin_index: usize,
     /// What such records have added to that partition since it was chosen.
@@ -106,7 +110,12 @@ impl<'a> Sender<'a> {
             batch_bytes_max: None,
             sticky_bytes: 0,
         };
-        Self::new(cluster, &described, options).await
+        let reader = cluster.fork();
+        let mut sender = Self::new(cluster, &described, options).await?;
+        if sender.partition_count() > 1 {
+            sender.unsampled = Some(reader);
+        }
+        Ok(sender)
     }
 
     /// `described` is the metadata of the topic.
@@ -138,6 +147,8 @@ impl<'a> Sender<'a> {
             round_robin_index: SystemRandom.next_u64() as usize % partitions.len(),
             round_robin_bytes: 0,
             partitions,
+            key_placement: KeyPlacement::Java,
+            unsampled: None,
             batch_bytes_max: limit
                 .into_iter()
                 .chain(options.batch_bytes_max)
@@ -160,11 +171,18 @@ impl<'a> Sender<'a> {
     pub async fn send(&mut self, lines: &[Line<'_>]) -> Result<(), CommandError> {
         let mut queues: Queues<'_> = vec![VecDeque::new(); self.partitions.len()];
         for line in lines {
+            let index = match self.choose_partition(line).await {
+                Ok(index) => index,
+                Err(error) => {
+                    self.flush(&mut queues).await?;
+                    self.first_unwritten = Some(line.number);
+                    return Err(error);
+                }
+            };
             let is_large = HEADER_LEN + self.record_bytes_max(line) > self.batch_bytes_max;
             if is_large {
                 self.flush(&mut queues).await?;
             }
-            let index = self.choose_partition(line);
             queues[index].push_back(*line);
             if is_large {
                 self.flush(&mut queues).await?;
@@ -173,26 +191,35 @@ impl<'a> Sender<'a> {
         self.flush(&mut queues).await
     }
 
-    fn choose_partition(&mut self, line: &Line<'_>) -> usize {
-        let count = self.partitions.len();
-        match (line.partition, line.key) {
-            // The parser has checked it, and drops it unless all partitions are written to.
-            (Some(partition), _) => partition.get().unsigned_abs() as usize,
-            (None, Some(key)) => partition_of(key, count),
-            (None, None) => {
-                // A record replaces another only in its partition. The gateway chooses the same.
-                let mut headers = line.headers.iter().chain(self.options.headers);
-                if let Some((_, Some(id))) = headers.rfind(|(name, _)| name == SCHEDULE_ID) {
-                    return partition_of(id, count);
-                }
-                if self.round_robin_bytes >= self.options.sticky_bytes {
-                    self.round_robin_index = (self.round_robin_index + 1) % count;
-                    self.round_robin_bytes = 0;
-                }
-                self.round_robin_bytes += RECORD_OVERHEAD_MIN + line.value.map_or(0, <[u8]>::len);
-                self.round_robin_index
-            }
+    async fn choose_partition(&mut self, line: &Line<'_>) -> Result<usize, CommandError> {
+        // The parser has checked it, and drops it unless all partitions are written to.
+        if let Some(partition) = line.partition {
+            return Ok(partition.get().unsigned_abs() as usize);
         }
+        let Some(key) = line.key else { return Ok(self.partition_without_key(line)) };
+        if let Some(mut cluster) = self.unsampled.take() {
+            let topic = self.options.topic;
+            self.key_placement = key_placement(&mut cluster, topic, &self.partitions).await?;
+        }
+        self.key_placement.partition_of(key, line.value, self.partitions.len()).map_err(|cause| {
+            let number = line.number;
+            CommandError::Failed(format!("line {number}: {cause}; choose one with --partition"))
+        })
+    }
+
+    fn partition_without_key(&mut self, line: &Line<'_>) -> usize {
+        let count = self.partitions.len();
+        // A record replaces another only in its partition. The gateway chooses the same.
+        let mut headers = line.headers.iter().chain(self.options.headers);
+        if let Some((_, Some(id))) = headers.rfind(|(name, _)| name == SCHEDULE_ID) {
+            return partition_of(id, count);
+        }
+        if self.round_robin_bytes >= self.options.sticky_bytes {
+            self.round_robin_index = (self.round_robin_index + 1) % count;
+            self.round_robin_bytes = 0;
+        }
+        self.round_robin_bytes += RECORD_OVERHEAD_MIN + line.value.map_or(0, <[u8]>::len);
+        self.round_robin_index
     }
 
     fn record_bytes_max(&self, line: &Line<'_>) -> usize {
@@ -263,6 +290,45 @@ impl<'a> Sender<'a> {
         }
         batch
     }
+}
+
+async fn key_placement(
+    cluster: &mut Cluster,
+    topic: &str,
+    partitions: &[PartitionIndex],
+) -> Result<KeyPlacement, CommandError> {
+    let configs = match cluster.describe_configs(ConfigResource::Topic(topic)).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(KeyPlacement::Unknown);
+        }
+        configs => configs?,
+    };
+    let policy = configs.into_iter().find(|entry| entry.name == "cleanup.policy");
+    if !policy.and_then(|entry| entry.value).is_some_and(|policy| policy.contains("compact")) {
+        return Ok(KeyPlacement::Java);
+    }
+    // A producer need not have the right to read.
+    Ok(sample_keys(cluster, topic, partitions).await.unwrap_or(KeyPlacement::Unknown))
+}
+
+async fn sample_keys(
+    cluster: &mut Cluster,
+    topic: &str,
+    partitions: &[PartitionIndex],
+) -> Result<KeyPlacement, CommandError> {
+    let mut sample = KeySample::new(partitions.len());
+    for &partition in partitions {
+        if !sample.wants(partition) {
+            break;
+        }
+        let mut reader = RangeReader::open(cluster, topic, partition).await?;
+        while sample.wants(partition)
+            && let Some(fetched) = reader.next(cluster).await?
+        {
+            sample.add(partition, &fetched.records);
+        }
+    }
+    Ok(sample.placement())
 }
 
 fn is_too_large(error: &ClientError) -> bool {

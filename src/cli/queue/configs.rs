@@ -3,7 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_kafka_client::{ConfigChange, ConfigResource};
+use highwater_broker::check_dead_letter_topic;
+use highwater_config::share::DEAD_LETTER_TOPIC;
+use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource};
 
 use crate::CommandError;
 use crate::config::live::{self, Changes, Selection};
@@ -47,6 +49,13 @@ pub(super) async fn alter(
     let mut cluster = arguments.address.cluster().await?;
     let group = ConfigResource::Group(&arguments.group);
     let changes = arguments.changes.to_vec();
+    for change in &changes {
+        if let ConfigChange::Set(key, topic) = change
+            && key == DEAD_LETTER_TOPIC
+        {
+            check_dead_letter_target(&mut cluster, topic).await?;
+        }
+    }
     live::change(&mut cluster, group, &changes, out).await?;
     crate::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     if changes
@@ -59,4 +68,14 @@ pub(super) async fn alter(
         ));
     }
     Ok(())
+}
+
+/// Refuses an existing topic to which no dead letter could be written.
+async fn check_dead_letter_target(cluster: &mut Cluster, topic: &str) -> Result<(), CommandError> {
+    let Ok(entries) = cluster.describe_configs(ConfigResource::Topic(topic)).await else {
+        return Ok(());
+    };
+    let set = entries.into_iter().filter(|entry| entry.source == ConfigSource::DynamicTopic);
+    let overrides = set.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+    check_dead_letter_topic(topic, &overrides).map_err(CommandError::Failed)
 }

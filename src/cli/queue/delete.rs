@@ -3,6 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
+use highwater_config::share::is_share_config;
+use highwater_kafka::ErrorCode;
+use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource};
 
 use crate::CommandError;
 use crate::connect::ConnectionArguments;
@@ -31,6 +34,7 @@ pub(super) async fn delete(
         if arguments.topics.is_empty() {
             cluster.delete_group(group).await?;
             writeln!(out, "deleted {}", printable(group))?;
+            remove_configs(&mut cluster, group).await?;
         }
         for topic in &arguments.topics {
             cluster.delete_share_offsets(group, topic).await?;
@@ -38,4 +42,21 @@ pub(super) async fn delete(
         }
     }
     Ok(())
+}
+
+/// DeleteGroups keeps them, so that a new queue of the same name would get them.
+async fn remove_configs(cluster: &mut Cluster, group: &str) -> Result<(), CommandError> {
+    let resource = ConfigResource::Group(group);
+    let mut set = match cluster.describe_configs(resource).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(()),
+        described => described?,
+    };
+    set.retain(|entry| entry.source == ConfigSource::DynamicGroup && is_share_config(&entry.name));
+    let removals = Vec::from_iter(set.into_iter().map(|entry| ConfigChange::Delete(entry.name)));
+    if removals.is_empty() {
+        return Ok(());
+    }
+    cluster.alter_configs(resource, &removals).await.map_err(|error| {
+        CommandError::Failed(format!("the configs of {} remain: {error}", printable(group)))
+    })
 }

@@ -132,6 +132,12 @@ fn fnv1a(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
+/// True for the group configs that apply to share groups.
+pub fn is_share_config(name: &str) -> bool {
+    let prefixes = ["share.", "errors.deadletterqueue.", "highwater.share."];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// Returns the entries of [`DEAD_LETTER_SOURCES`].
 pub fn dead_letter_sources(overrides: &Overrides) -> impl Iterator<Item = &str> {
     let names = overrides.get(DEAD_LETTER_SOURCES).into_iter().flat_map(|list| list.split(','));

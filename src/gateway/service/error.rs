@@ -144,6 +144,12 @@ impl From<ProduceError> for ApiError {
             ProduceError::Transaction(cause) => return (*cause).into(),
             ProduceError::UnknownPartition => 40402,
             ProduceError::InternalTopic => 40301,
+            // Kafka's text wraps the cause in the notation of a Java object.
+            ProduceError::Rejected(BatchRejection::InvalidRecord { records, .. })
+                if !records.is_empty() =>
+            {
+                return Self::new(422, &records[0].1);
+            }
             ProduceError::Rejected(rejection) => code_of_rejection(rejection),
             ProduceError::Append(cause) => code_of_append(cause),
             ProduceError::Open(_)

@@ -292,7 +292,8 @@ fn a_purge_stops_at_the_first_record_that_must_stay() {
     let purge = |options| api.post("~/dead-letters/purge", options).ok();
     assert_eq!(purge(json!({ "dry_run": true }))["deleted"], 3);
     let kept = json!([{ "partition": 0, "offset": 1, "reason": "not redriven" }]);
-    let expected = json!({ "dry_run": false, "deleted": 1, "kept": kept, "cursor": null });
+    let expected =
+        json!({ "dry_run": false, "deleted": 1, "kept": kept, "extent": "0:0-4", "cursor": null });
     assert_eq!(purge(json!({ "only_redriven": true, "cursor": "0:2-9" })), expected);
     assert_eq!(values(&api.dead_letters("")), json!(["b", "c"]));
     assert_eq!(purge(json!({}))["deleted"], 2);

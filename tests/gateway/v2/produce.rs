@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
+use highwater::testing::Topic;
 use rdkafka::Message;
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Headers;
@@ -112,8 +113,11 @@ fn results_are_sent_while_an_unread_response_holds_the_memory_for_responses() {
 
 #[test]
 fn an_error_that_many_records_share_is_shortened() {
-    let (_broker, client) = start(&[("log.cleanup.policy", "compact")]);
-    let refused = client.produce("t", vec![json!({}); 101].into()).ok();
+    let later = Topic::new("later", 1).set("highwater.delivery.mode", "schedule");
+    let broker = builder(&[]).topic_with(later).start().unwrap();
+    let client = Client::of(&broker);
+    let due = json!({ "key": "x-deliver-at", "value": "eHh4".repeat(100) });
+    let refused = client.produce("later", vec![json!({ "headers": [due] }); 101].into()).ok();
     let [first, last] = [0, 100].map(|index| refused["offsets"][index]["error"].as_str().unwrap());
-    assert!(first.contains("without key") && first.starts_with(last) && last.len() < first.len());
+    assert!(first.contains("x-deliver-at") && first.starts_with(last) && last.len() < first.len());
 }

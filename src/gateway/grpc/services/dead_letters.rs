@@ -106,7 +106,7 @@ fn filter(filter: Option<DeadLetterFilter>) -> Result<Filter, ApiError> {
         DeadLetterCause::DeliveryLimit => Some(Cause::DeliveryLimit),
     };
     let at = position.map(convert::position).transpose()?;
-    Ok(Filter { topic: source_topic, cause, key, contains, header, at })
+    Ok(Filter { topic: source_topic, cause, key, contains, header, text: None, at })
 }
 
 fn state(state: i32) -> Result<Option<LetterState>, ApiError> {

@@ -16,6 +16,8 @@ use crate::measured;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct AclsQuery {
+    /// Only the ACLs that name exactly this principal.
+    principal: Option<String>,
     /// `name`, which is the type and the name of the resource, by default.
     #[param(inline)]
     sort: Option<AclOrder>,
@@ -46,7 +48,8 @@ pub(super) async fn list_acls(
     Query(query): Query<AclsQuery>,
     Query(page): Query<Page>,
 ) -> Result<Response, ApiError> {
-    let mut all = acls::list(&session, AclSelector::default()).await?;
+    let AclsQuery { principal, sort } = query;
+    let mut all = acls::list(&session, AclSelector { principal, ..AclSelector::default() }).await?;
     let listed = off_thread(move || {
         let matcher = page.matcher();
         all.retain(|acl| {
@@ -55,7 +58,7 @@ pub(super) async fn list_acls(
             matcher.matches_with(&acl.resource_name, kind.into_iter().chain(rule))
         });
         let total = all.len();
-        let acls = match query.sort.unwrap_or(AclOrder::Name) {
+        let acls = match sort.unwrap_or(AclOrder::Name) {
             AclOrder::Name => page.by_name(all, |acl| &acl.resource_name),
             AclOrder::Principal => page.by_key(all, |acl| Some(acl.principal.clone())),
             AclOrder::Permission => page.by_key(all, |acl| Some(acl.permission.clone())),

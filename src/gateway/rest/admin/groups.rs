@@ -8,14 +8,16 @@ use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
+use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
 use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::admin::reset::{
-    OffsetReset, ResetTarget, TopicScope, reset_offsets,
+    OffsetReset, PreviewedReset, ResetTarget, TopicScope, reset_offsets,
 };
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -96,6 +98,8 @@ struct GroupDetails {
     /// Present if `truncate` has left out this many.
     #[serde(skip_serializing_if = "Option::is_none")]
     omitted_topics: Option<usize>,
+    /// What the caller may do with the group, such as `DELETE`.
+    authorized_operations: Vec<String>,
     /// Including those that are not listed.
     member_count: usize,
     /// The number of matching partitions on all pages; with `list=members`, that of the members.
@@ -113,6 +117,10 @@ pub(crate) struct GroupResetRequest {
     /// By default every partition in which the group has committed.
     #[schema(min_items = 1)]
     topics: Option<Vec<TopicScope>>,
+    /// For `preview`: the partitions that a dry run has returned. They get exactly those offsets.
+    /// If the group has moved since, or an offset has been deleted, the status is 409.
+    #[schema(min_items = 1)]
+    partitions: Option<Vec<PreviewedReset>>,
     /// Only compute the new offsets.
     dry_run: bool,
 }
@@ -125,6 +133,7 @@ enum ResetKind {
     Offset,
     Shift,
     Timestamp,
+    Preview,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -182,6 +191,8 @@ pub(super) async fn get_group_details(
     let total = lag::total(&session, &partitions).await;
     let lag = total.records;
     let is_lag_partial = total.is_partial;
+    let authorized_operations =
+        operation_names(session.authorized_operations(Resource::group(&group.id)));
     let details = off_thread(move || {
         let member_count = group.members.len();
         let by_topic = partitions.chunk_by(|a, b| a.topic == b.topic);
@@ -208,6 +219,7 @@ pub(super) async fn get_group_details(
             is_lag_partial,
             topics,
             omitted_topics,
+            authorized_operations,
             member_count,
             total,
             partitions,
@@ -310,23 +322,34 @@ pub(crate) fn cut_members<T>(
 
 impl GroupResetRequest {
     pub(crate) fn into_parts(self) -> Result<(Vec<TopicScope>, ResetTarget, Mode), ApiError> {
-        let target = self.target()?;
-        if self.topics.as_ref().is_some_and(Vec::is_empty) {
+        let Self { to, value, topics, partitions, dry_run } = self;
+        let mode = if dry_run { Mode::ValidateOnly } else { Mode::Apply };
+        let target = match (to, value, partitions) {
+            (ResetKind::Preview, None, Some(previewed))
+                if !previewed.is_empty() && topics.is_none() =>
+            {
+                let scopes = previewed.iter().map(|reset| TopicScope {
+                    topic: reset.topic.clone(),
+                    partitions: Some(vec![reset.partition]),
+                });
+                let scopes = scopes.collect();
+                return Ok((scopes, ResetTarget::Previewed(previewed), mode));
+            }
+            (ResetKind::Preview, ..) | (.., Some(_)) => {
+                Err("preview and partitions need each other, and exclude value and topics")
+            }
+            (ResetKind::Earliest, None, None) => Ok(ResetTarget::Earliest),
+            (ResetKind::Latest, None, None) => Ok(ResetTarget::Latest),
+            (ResetKind::Offset, Some(offset), None) => Ok(ResetTarget::Offset(offset)),
+            (ResetKind::Shift, Some(by), None) => Ok(ResetTarget::Shift(by)),
+            (ResetKind::Timestamp, Some(millis), None) => Ok(ResetTarget::Timestamp(millis)),
+            (_, Some(_), None) => Err("earliest and latest take no value"),
+            (_, None, None) => Err("offset, shift and timestamp need a value"),
+        };
+        let target = target.map_err(|cause| ApiError::new(422, cause))?;
+        if topics.as_ref().is_some_and(Vec::is_empty) {
             return Err(ApiError::new(422, "topics must not be empty; omit it to reset all"));
         }
-        let mode = if self.dry_run { Mode::ValidateOnly } else { Mode::Apply };
-        Ok((self.topics.unwrap_or_default(), target, mode))
-    }
-
-    fn target(&self) -> Result<ResetTarget, ApiError> {
-        match (self.to, self.value) {
-            (ResetKind::Earliest, None) => Ok(ResetTarget::Earliest),
-            (ResetKind::Latest, None) => Ok(ResetTarget::Latest),
-            (ResetKind::Offset, Some(offset)) => Ok(ResetTarget::Offset(offset)),
-            (ResetKind::Shift, Some(by)) => Ok(ResetTarget::Shift(by)),
-            (ResetKind::Timestamp, Some(millis)) => Ok(ResetTarget::Timestamp(millis)),
-            (_, Some(_)) => Err(ApiError::new(422, "earliest and latest take no value")),
-            (_, None) => Err(ApiError::new(422, "offset, shift and timestamp need a value")),
-        }
+        Ok((topics.unwrap_or_default(), target, mode))
     }
 }

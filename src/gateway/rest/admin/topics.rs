@@ -6,12 +6,14 @@ use highwater_broker::session::{DescribableLogs, MetadataView, SCHEMAS_TOPIC, Se
 use highwater_broker::topics::is_internal;
 use highwater_config::share::accepts_dead_letters;
 use highwater_config::{Delivery, DescribedConfig, Overrides};
+use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
 use highwater_gateway_service::admin::{blocking, offsets, topics};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_metadata::Topic;
+use highwater_security::acl::Resource;
 use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -61,7 +63,7 @@ struct TopicSums {
     size_bytes: Option<u64>,
 }
 
-/// A null is unknown. The last three fields need `DescribeConfigs`.
+/// A null is unknown. The last four fields need `DescribeConfigs`.
 #[derive(Debug, Serialize, ToSchema)]
 struct TopicUsage {
     name: String,
@@ -74,6 +76,8 @@ struct TopicUsage {
     size_bytes: Option<u64>,
     cleanup_policy: Option<String>,
     retention_ms: Option<i64>,
+    /// For each partition.
+    retention_bytes: Option<i64>,
     /// `regular`, `delay`, `schedule` or `dead_letter`.
     kind: Option<&'static str>,
 }
@@ -85,6 +89,8 @@ struct TopicDetails {
     is_internal: bool,
     records: Option<i64>,
     size_bytes: Option<u64>,
+    /// What the caller may do with the topic, such as `WRITE`.
+    authorized_operations: Vec<String>,
     partitions: Vec<PartitionDetails>,
 }
 
@@ -204,6 +210,7 @@ fn usage(logs: &DescribableLogs, topic: &Topic, policy: Policy) -> TopicUsage {
         size_bytes: size_bytes(logs, topic),
         cleanup_policy: policy.cleanup_policy,
         retention_ms: policy.retention_ms,
+        retention_bytes: policy.retention_bytes,
         kind: policy.kind,
     }
 }
@@ -212,6 +219,7 @@ fn usage(logs: &DescribableLogs, topic: &Topic, policy: Policy) -> TopicUsage {
 struct Policy {
     cleanup_policy: Option<String>,
     retention_ms: Option<i64>,
+    retention_bytes: Option<i64>,
     kind: Option<&'static str>,
 }
 
@@ -230,6 +238,7 @@ impl Policy {
         Self {
             cleanup_policy: config("cleanup.policy").map(str::to_owned),
             retention_ms: config("retention.ms").and_then(|value| value.parse().ok()),
+            retention_bytes: config("retention.bytes").and_then(|value| value.parse().ok()),
             kind: overrides.as_deref().map(kind),
         }
     }
@@ -295,6 +304,9 @@ pub(super) async fn get_topic_usage(
             .map(|partition| Some(partition.end_offset? - partition.start_offset?))
             .sum(),
         size_bytes: partitions.iter().map(|partition| partition.size_bytes).sum(),
+        authorized_operations: operation_names(
+            session.authorized_operations(Resource::topic(&name)),
+        ),
         partitions,
     };
     measured::json(&session, details).await

@@ -10,16 +10,17 @@ use highwater_broker::{Acks, off_thread};
 use highwater_env::Pool;
 use highwater_gateway_registry::{KnownSchema, RecordsFor, SchemaSelector, states_doubt};
 use highwater_gateway_schema::payload::{Encoding, Payload, embed};
+use highwater_gateway_service::admin::topics;
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::extract::{Json, Path};
+use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::produce::{NewRecord, produce};
+use highwater_gateway_service::produce::{NewRecord, partition_of_key, produce};
 use highwater_gateway_service::reserve;
 use highwater_log::{OwnedHeader, RecordPart, Route};
 use highwater_security::acl::Operation;
 use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::browse::Browser;
 use super::read::timestamp;
@@ -28,11 +29,19 @@ use crate::measured;
 /// Confluent's code for a subject that does not exist.
 const SUBJECT_NOT_FOUND: u32 = 40401;
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ShownTopic {
+    /// Writes only to the topic with this id, and so never creates one.
+    topic_id: Option<String>,
+}
+
 // A misspelled `value` must not write a tombstone.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PayloadRecord {
-    /// By default the key decides, as in the Java client.
+    /// By default the key decides: as in the Java client, or in a compacted topic by the hash that
+    /// its keys have.
     partition: Option<i32>,
     /// Ignored, so that a record of a search can be sent as it is.
     #[serde(rename = "offset")]
@@ -80,7 +89,7 @@ struct SchemaExample {
     post,
     path = "/api/v1/topics/{topic}/records",
     tag = "reading",
-    params(("topic" = String, Path)),
+    params(("topic" = String, Path), ShownTopic),
     request_body = PayloadRecord,
     responses(
         (status = 200, description = "Where the record was written", body = RecordPosition),
@@ -91,6 +100,7 @@ pub(super) async fn produce_shown_record(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,
     Path(topic): Path<String>,
+    Query(shown): Query<ShownTopic>,
     Json(record): Json<PayloadRecord>,
 ) -> Result<Response, ApiError> {
     session.authorize_topic(Operation::Write, TopicRef::Name(&topic))?;
@@ -105,10 +115,21 @@ pub(super) async fn produce_shown_record(
         let value = value.map(|value| value.encode(&headers)).transpose()?;
         Ok(NewRecord { partition, timestamp, key, value, headers })
     });
-    let record = record.await?;
+    let mut record = record.await?;
     // The defaults of a schema can make a record larger than its text.
     let bytes: usize = record.key.iter().chain(&record.value).map(Vec::len).sum();
     let _memory = reserve(&session, Pool::DecodedRequests, 2 * bytes).await?;
+    if let Some(id) = shown.topic_id
+        && topics::summarize(&session, &topic)?.id != id
+    {
+        let message = format!("{topic} has been deleted and created again; nothing was written");
+        return Err(ApiError::new(409, message));
+    }
+    if let (None, Some(key)) = (record.partition, &record.key) {
+        let value = record.value.as_deref();
+        let stopping = &browser.context.stopping;
+        record.partition = Some(partition_of_key(&session, &topic, key, value, stopping).await?);
+    }
     let mut results = produce(&session, &topic, vec![record], Acks::All, None).await?;
     let written =
         results.pop().expect("one result for each record").map_err(Arc::unwrap_or_clone)?;

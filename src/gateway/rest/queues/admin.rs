@@ -9,7 +9,9 @@ use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
+use highwater_config::share::is_share_config;
 use highwater_config::{DescribedConfig, Source};
+use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
 use highwater_gateway_service::admin::page::{Page, Truncation};
@@ -17,6 +19,7 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
 use highwater_gateway_service::queue::{change, check_group_id};
+use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -26,12 +29,11 @@ use crate::admin::groups::{
 };
 use crate::measured;
 
-/// The group configs that apply to share groups start with one of these.
-const CONFIG_PREFIXES: [&str; 3] = ["share.", "errors.deadletterqueue.", "highwater.share."];
-
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct QueuesQuery {
+    /// Only the queues that read this topic, with their counts in it.
+    topic: Option<String>,
     /// `name` by default.
     #[param(inline)]
     sort: Option<QueueOrder>,
@@ -83,6 +85,8 @@ struct QueueSummary {
 struct QueueDetails {
     #[serde(flatten)]
     summary: QueueSummary,
+    /// What the caller may do with the group, such as `DELETE`.
+    authorized_operations: Vec<String>,
     members: Vec<GroupMember>,
     /// The number of matching partitions on all pages; with `list=members`, that of the members.
     total: usize,
@@ -115,6 +119,9 @@ struct QueueConfig {
 pub(super) struct QueueConfigChanges {
     /// Null restores the default.
     configs: BTreeMap<String, Option<String>>,
+    /// Only checks the changes.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// List queues (share groups)
@@ -127,12 +134,20 @@ pub(super) async fn list_queues(
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let matcher = page.matcher();
-    let queues = describe::list_where(&session, move |id| matcher.may_match(id)).await?;
+    let mut queues = describe::list_where(&session, move |id| matcher.may_match(id)).await?;
     let listed = off_thread(move || {
         let page = page.unlimited_by_default();
         let matcher = page.matcher();
+        if let Some(topic) = &query.topic {
+            for queue in &mut queues {
+                queue.partitions.retain(|partition| partition.topic == *topic);
+            }
+            queues.retain(|queue| !queue.partitions.is_empty());
+        }
         let mut queues: Vec<_> = queues.iter().map(QueueSummary::of).collect();
-        queues.retain(|queue| matcher.matches_with(&queue.group, &queue.topics));
+        queues.retain(|queue| {
+            matcher.matches_with(&queue.group, queue.topics.iter().chain(&queue.dead_letter_topic))
+        });
         let total = page.total_if_limited(queues.len());
         let mut queues = match query.sort.unwrap_or(QueueOrder::Name) {
             QueueOrder::Name => page.by_name(queues, |queue| &queue.group),
@@ -160,6 +175,8 @@ pub(super) async fn get_queue(
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let queue = describe::describe(&session, &group).await?;
+    let authorized_operations =
+        operation_names(session.authorized_operations(Resource::group(&group)));
     let details = off_thread(move || {
         let mut summary = QueueSummary::of(&queue);
         summary.omitted_topics = truncation.apply(&mut summary.topics);
@@ -178,12 +195,12 @@ pub(super) async fn get_queue(
         for member in &mut members {
             member.omitted_partitions = truncation.apply(&mut member.assignment);
         }
-        QueueDetails { summary, members, total, partitions }
+        QueueDetails { summary, authorized_operations, members, total, partitions }
     });
     measured::json(&session, details.await).await
 }
 
-/// Delete a queue that has no members
+/// Delete a queue that has no members, and its configs
 #[utoipa::path(delete, path = "/api/v1/queues/{group}", params(DeleteQuery),
     responses((status = 204, description = "It is deleted")))]
 pub(super) async fn delete_queue(
@@ -205,7 +222,7 @@ pub(super) async fn get_queue_configs(
 ) -> Result<Response, ApiError> {
     check_group_id(&group)?;
     let all = configs::describe(&session, &ConfigOwner::Group(group))?.into_iter();
-    let configs = all.filter(|config| applies_to_queues(&config.name)).map(QueueConfig::of);
+    let configs = all.filter(|config| is_share_config(&config.name)).map(QueueConfig::of);
     measured::json(&session, QueueConfigs { configs: configs.collect() }).await
 }
 
@@ -218,11 +235,12 @@ pub(super) async fn alter_queue_configs(
     Json(changes): Json<QueueConfigChanges>,
 ) -> Result<StatusCode, ApiError> {
     check_group_id(&group)?;
-    if let Some(name) = changes.configs.keys().find(|name| !applies_to_queues(name)) {
+    if let Some(name) = changes.configs.keys().find(|name| !is_share_config(name)) {
         return Err(ApiError::new(422, format_args!("{name} is not a config of share groups")));
     }
+    let mode = if changes.dry_run { Mode::ValidateOnly } else { Mode::Apply };
     let changes = changes.configs.into_iter().collect();
-    configs::alter(&session, &ConfigOwner::Group(group), changes, Mode::Apply).await?;
+    configs::alter(&session, &ConfigOwner::Group(group), changes, mode).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -241,10 +259,6 @@ pub(super) async fn reset_queue_offsets(
     let receivers = &services.context.receivers;
     let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
     measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
-}
-
-fn applies_to_queues(config: &str) -> bool {
-    CONFIG_PREFIXES.iter().any(|prefix| config.starts_with(prefix))
 }
 
 impl QueueSummary {

@@ -36,6 +36,8 @@ pub(super) struct DeadLettersQuery {
     contains: Option<String>,
     /// `NAME` or `NAME=VALUE`.
     header: Option<String>,
+    /// The reason or the value contains this text. JSON may have a space after `:` and `,`.
+    text: Option<String>,
     #[param(inline)]
     state: Option<DeadLetterState>,
     /// 100 by default, at most 1000.
@@ -128,6 +130,8 @@ struct DeadLetterFilter {
     contains: Option<String>,
     /// `NAME` or `NAME=VALUE`.
     header: Option<String>,
+    /// The reason or the value contains this text. JSON may have a space after `:` and `,`.
+    text: Option<String>,
     dead_letter: Option<DeadLetterPlace>,
 }
 
@@ -146,6 +150,9 @@ struct RedriveResponse {
     by_topic: BTreeMap<String, u64>,
     /// The pointers that were passed over because their record is gone.
     lost: u64,
+    /// As the `cursor` of another run, it limits that to the dead letters that this request has
+    /// seen. Null if there are none.
+    extent: Option<String>,
     /// Null if the run is complete.
     cursor: Option<String>,
     /// What has stopped the request after it had made progress.
@@ -171,6 +178,9 @@ struct PurgeResponse {
     dry_run: bool,
     deleted: u64,
     kept: Vec<KeptRecord>,
+    /// As the `cursor` of another run, it limits that to the dead letters that this request has
+    /// seen. Null if there are none.
+    extent: Option<String>,
     /// Null if the run is complete.
     cursor: Option<String>,
 }
@@ -194,9 +204,11 @@ pub(super) async fn list_dead_letters(
     Query(query): Query<DeadLettersQuery>,
     Query(view): Query<ViewQuery>,
 ) -> Result<Response, ApiError> {
-    let DeadLettersQuery { dlq, topic, cause, key, contains, header, state, limit, cursor } = query;
+    let DeadLettersQuery { dlq, topic, cause, key, contains, header, text, state, limit, cursor } =
+        query;
     let of = dead_letters::find_topic(&session, &group, dlq)?;
-    let filter = DeadLetterFilter { topic, cause, key, contains, header, dead_letter: None }.into();
+    let filter =
+        DeadLetterFilter { topic, cause, key, contains, header, text, dead_letter: None }.into();
     let options = ListOptions {
         filter,
         state: state.map(LetterState::from),
@@ -245,6 +257,7 @@ pub(super) async fn redrive_dead_letters(
         redriven: done.by_topic.values().sum(),
         by_topic: done.by_topic,
         lost: done.lost,
+        extent: done.extent,
         cursor: done.cursor,
         error: done.error,
     };
@@ -271,7 +284,13 @@ pub(super) async fn purge_dead_letters(
         reason: kept.reason,
     });
     let kept = kept.collect();
-    let response = PurgeResponse { dry_run, deleted: done.deleted, kept, cursor: done.cursor };
+    let response = PurgeResponse {
+        dry_run,
+        deleted: done.deleted,
+        kept,
+        extent: done.extent,
+        cursor: done.cursor,
+    };
     measured::json(&session, response).await
 }
 
@@ -300,7 +319,7 @@ impl ShownDeadLetter {
 
 impl From<DeadLetterFilter> for Filter {
     fn from(filter: DeadLetterFilter) -> Self {
-        let DeadLetterFilter { topic, cause, key, contains, header, dead_letter } = filter;
+        let DeadLetterFilter { topic, cause, key, contains, header, text, dead_letter } = filter;
         let cause = cause.map(|cause| match cause {
             DeadLetterCause::Rejected => Cause::Rejected,
             DeadLetterCause::DeliveryLimit => Cause::DeliveryLimit,
@@ -308,7 +327,7 @@ impl From<DeadLetterFilter> for Filter {
         let at = dead_letter.map(|position| {
             (PartitionIndex::new(position.partition), Offset::new(position.offset))
         });
-        Self { topic, cause, key, contains, header, at }
+        Self { topic, cause, key, contains, header, text, at }
     }
 }
 

@@ -11,7 +11,9 @@ use highwater_gateway_service::admin::page::Truncation;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::transactions::{Described, ListQuery, Transactions};
+use highwater_gateway_service::transactions::{
+    ChosenTransaction, Described, ListQuery, Transactions,
+};
 use highwater_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -122,7 +124,7 @@ pub(super) async fn describe_transaction(
     post,
     path = "/api/v1/transactions/{id}/abort",
     tag = "transactions",
-    params(("id" = String, Path, description = "The transactional id")),
+    params(("id" = String, Path, description = "The transactional id"), ChosenTransaction),
     responses(
         (status = 200, description = "The aborted transaction", body = TransactionSummary),
         (status = "default", description = "It cannot be aborted", body = ApiError),
@@ -132,8 +134,9 @@ pub(super) async fn abort_transaction(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
     Path(id): Path<String>,
+    Query(chosen): Query<ChosenTransaction>,
 ) -> Result<Response, ApiError> {
-    respond(&session, transactions.abort(&session, &id).await?).await
+    respond(&session, transactions.abort(&session, &id, chosen).await?).await
 }
 
 async fn respond(session: &Session, described: Described) -> Result<Response, ApiError> {

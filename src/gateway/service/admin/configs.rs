@@ -1,5 +1,6 @@
 //! The configs of topics, brokers and groups. A sensitive value is never returned.
 
+use highwater_broker::check_dead_letter_topic;
 use highwater_broker::configs::{
     AlterConfigError, AlterConfigs, ConfigOperation, DescribeConfigError, KeyChange,
     ResourceChange, ResourceName, ResourceToDescribe, ResourceType,
@@ -7,12 +8,13 @@ use highwater_broker::configs::{
 use highwater_broker::session::{Denied, RemoteConfigError, Session};
 use highwater_broker::topics::Mode;
 use highwater_config::advice_for_group_range;
+use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_config::{DescribedConfig, Source};
 use highwater_metadata::ChangeError::{Failed, OverLimit, ReadOnly};
 use highwater_security::acl;
 use highwater_types::BrokerId;
 
-use super::{INVALID, blocking, check_length, topic_denied};
+use super::{INVALID, blocking, check_length, topic_denied, topics};
 use crate::error::ApiError;
 
 /// What a set of configs belongs to.
@@ -63,6 +65,9 @@ pub async fn alter(
     let name = resource.name.clone();
     check_length("the name", &name)?;
     changes.iter().try_for_each(|(key, _)| check_length("a config name", key))?;
+    if let ConfigOwner::Group(_) = owner {
+        check_dead_letter_target(session, &changes)?;
+    }
     if let Some(broker) = owner.other_broker(session) {
         return Ok(session.alter_configs_of(broker, changes, mode).await?);
     }
@@ -83,6 +88,21 @@ pub async fn alter(
             None => ApiError::new(INVALID, error),
         },
     })
+}
+
+/// Refuses an existing topic to which no dead letter could be written.
+fn check_dead_letter_target(
+    session: &Session,
+    changes: &[(String, Option<String>)],
+) -> Result<(), ApiError> {
+    let metadata = session.metadata();
+    if let Some((_, Some(name))) = changes.iter().find(|(key, _)| key == DEAD_LETTER_TOPIC)
+        && let Ok(topic) = topics::find(&metadata, name)
+        && let Some(overrides) = session.topic_overrides(&metadata, topic)
+    {
+        check_dead_letter_topic(name, &overrides).map_err(|cause| ApiError::new(INVALID, cause))?;
+    }
+    Ok(())
 }
 
 /// The name in Kafka's `ConfigEntry.ConfigSource`.

@@ -8,6 +8,7 @@ use highwater_broker::topics::Mode;
 use highwater_coordinator::groups::{Client, admin_requests};
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use highwater_security::acl::{Operation, Resource};
+use highwater_types::lag::LogRange;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -26,7 +27,7 @@ pub struct TopicScope {
     pub partitions: Option<Vec<i32>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum ResetTarget {
     Earliest,
     Latest,
@@ -35,6 +36,17 @@ pub enum ResetTarget {
     Shift(i64),
     /// The first record at or after this time, in milliseconds.
     Timestamp(i64),
+    /// Exactly what a dry run has returned.
+    Previewed(Vec<PreviewedReset>),
+}
+
+/// A partition in the response to a dry run. Its other fields are ignored.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+pub struct PreviewedReset {
+    pub topic: String,
+    pub partition: i32,
+    committed_offset: Option<i64>,
+    new_offset: i64,
 }
 
 /// The reset of one partition.
@@ -136,6 +148,10 @@ async fn plan_all(
         ResetTarget::Latest => for_all(Target::Latest),
         ResetTarget::Offset(offset) => for_all(Target::Offset(offset)),
         ResetTarget::Shift(by) => for_all(Target::Shift(by)),
+        ResetTarget::Previewed(previewed) => {
+            let logs = starts.iter().zip(&ends).map(|(start, end)| start.zip(*end));
+            previewed_targets(&previewed, partitions.iter().copied().zip(logs), committed)?
+        }
         ResetTarget::Timestamp(..0) => {
             return Err(ApiError::new(INVALID, "the timestamp must not be negative"));
         }
@@ -168,6 +184,40 @@ async fn plan_all(
         plan(current, targets[index]).map_err(|error| ApiError::new(INVALID, error))
     };
     partitions.iter().enumerate().map(plan_one).collect()
+}
+
+/// Fails if the group has moved since the preview, or if a new offset is no longer in its log.
+fn previewed_targets<'a>(
+    previewed: &[PreviewedReset],
+    logs: impl Iterator<Item = ((&'a str, i32), Option<LogRange>)>,
+    committed: &BTreeMap<(String, i32), i64>,
+) -> Result<Vec<Target>, ApiError> {
+    let by_partition: BTreeMap<_, _> =
+        previewed.iter().map(|reset| ((reset.topic.clone(), reset.partition), reset)).collect();
+    if by_partition.len() < previewed.len() {
+        return Err(ApiError::new(422, "partitions names a partition twice"));
+    }
+    let mut targets = Vec::new();
+    for ((topic, partition), log) in logs {
+        let key = (topic.to_owned(), partition);
+        let reset = by_partition.get(&key).expect("the scopes are those of the preview");
+        let offset = Offset::new(reset.new_offset);
+        let cause = if committed.get(&key).copied() != reset.committed_offset {
+            "the group's offset has changed"
+        } else if !log.is_some_and(|(start, end)| (start..=end).contains(&offset)) {
+            "the new offset is no longer in the log"
+        } else {
+            targets.push(Target::Offset(reset.new_offset));
+            continue;
+        };
+        return Err(ApiError::new(
+            409,
+            format_args!(
+                "The preview is out of date, so nothing was reset: in {topic}-{partition}, {cause}."
+            ),
+        ));
+    }
+    Ok(targets)
 }
 
 async fn find_all(

@@ -118,8 +118,10 @@ impl Drop for Running<'_> {
     }
 }
 
-fn check_filter(Filter { topic, key, contains, header, .. }: &Filter) -> Result<(), ApiError> {
-    let mut conditions = [topic, key, contains, header].into_iter().flatten();
+fn check_filter(
+    Filter { topic, key, contains, header, text, .. }: &Filter,
+) -> Result<(), ApiError> {
+    let mut conditions = [topic, key, contains, header, text].into_iter().flatten();
     if conditions.any(|text| text.len() > CONDITION_BYTES_MAX) {
         let message = format!("a condition of a filter has at most {CONDITION_BYTES_MAX} bytes");
         return Err(ApiError::new(422, message));

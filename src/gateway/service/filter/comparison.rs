@@ -60,7 +60,8 @@ impl Comparison {
             && self.number.is_none()
             && self.instant.is_none()
             && !matches!(self.text.as_bytes(), [_, _, b':', _, _, ..])
-            && self.text.starts_with(|c: char| c.is_ascii_digit() || "+-".contains(c))
+            && !self.text.starts_with(char::is_alphabetic)
+            && self.text.contains(|c: char| c.is_ascii_digit() || "+-".contains(c))
     }
 
     /// `json` is valid.

@@ -29,11 +29,14 @@ fn parse(text: &str) -> Result<Vec<(RecordPart, JsonCondition)>, String> {
     let mut rest = text.trim();
     let mut conditions = Vec::new();
     while conditions.len() < CONDITIONS_MAX {
+        let start = rest;
         let (part, root) = read_root(&mut rest);
         let path = format!("{root}{rest}");
         let (mut condition, after) = JsonCondition::read_path(&path)?;
         rest = rest[rest.len() - after.len()..].trim_start();
-        condition.comparison = read_comparison(&mut rest)?;
+        let field = start[..start.len() - after.len()].trim_end();
+        condition.comparison =
+            read_comparison(&mut rest).map_err(|cause| format!("{field}: {cause}"))?;
         conditions.push((part, condition));
         if rest.is_empty() {
             return Ok(conditions);
@@ -181,6 +184,8 @@ mod tests {
             ("a = \"x", "double quotes"),
             ("a = Ada Lovelace", "put text with spaces in quotes"),
             ("a > 1,000", "no number or timestamp"),
+            ("b = 1 and amount > $100", "amount: `$100` is no number"),
+            ("$key.a <= €5", "$key.a: `€5` is no number"),
             ("a < 2026-13-45", "no number or timestamp"),
             ("a = 1 or a = 2", "expected `and`"),
             (&["a = 1"; 17].join(" and "), "more than 16"),

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_log::{RecordPart, StoredRecord};
-use highwater_types::Timestamp;
+use highwater_types::{Timestamp, spaced_json};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Deserializer;
 
@@ -49,7 +49,11 @@ pub struct HeaderCondition {
 
 /// A substring of the key, the value, or the name or value of a header.
 #[derive(Clone, Debug)]
-pub struct Text(Regex);
+pub struct Text {
+    literal: Regex,
+    /// It may have been copied from JSON to which the console has added spaces.
+    may_be_spaced: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Case {
@@ -70,16 +74,24 @@ impl Text {
         }
         let mut literal = RegexBuilder::new(&regex::escape(text));
         let built = literal.case_insensitive(case == Case::Insensitive).build();
-        built.map(Self).map_err(|error| ApiError::new(400, format!("invalid text: {error}")))
+        let literal =
+            built.map_err(|error| ApiError::new(400, format!("invalid text: {error}")))?;
+        Ok(Self { literal, may_be_spaced: text.contains(": ") || text.contains(", ") })
     }
 
     fn is_in(&self, bytes: &[u8]) -> bool {
-        self.0.is_match(bytes)
+        self.literal.is_match(bytes)
+    }
+
+    fn is_in_spaced(&self, bytes: &[u8]) -> bool {
+        self.may_be_spaced && spaced_json(bytes).is_some_and(|json| self.is_in(&json))
     }
 
     /// Also finds text that JSON has written with escapes, such as `ü` as `\u00fc`.
     fn is_in_json(&self, bytes: &[u8]) -> bool {
-        self.is_in(bytes) || (bytes.contains(&b'\\') && self.is_in_strings(bytes))
+        self.is_in(bytes)
+            || self.is_in_spaced(bytes)
+            || (bytes.contains(&b'\\') && self.is_in_strings(bytes))
     }
 
     fn is_in_strings(&self, mut rest: &[u8]) -> bool {
@@ -127,7 +139,8 @@ impl RecordFilter {
         let has_text = |text: &Text| {
             value.iter().chain(&key).any(|content| self.shows(content, text))
                 || record.headers().any(|(name, value)| {
-                    text.is_in(name) || value.is_some_and(|value| text.is_in(value))
+                    text.is_in(name)
+                        || value.is_some_and(|value| self.shows(&Content::Stored(value), text))
                 })
         };
         let holds = |(part, condition): &(RecordPart, JsonCondition)| {

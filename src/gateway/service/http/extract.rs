@@ -48,7 +48,11 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let query = axum::extract::Query::<T>::try_from_uri(&parts.uri);
-        query.map(|query| Self(query.0)).map_err(|error| ApiError::new(400, error.body_text()))
+        query.map(|query| Self(query.0)).map_err(|error| {
+            let text = error.body_text();
+            let cause = text.trim_start_matches("Failed to deserialize query string: ");
+            ApiError::new(400, format_args!("invalid parameter: {cause}"))
+        })
     }
 }
 

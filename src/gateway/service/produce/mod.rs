@@ -3,6 +3,7 @@
 //! Records are appended in rounds of one batch per partition, so those of a partition keep their
 //! order. As with any producer, the broker accepts or rejects a batch as a whole.
 
+mod placement;
 mod work;
 
 use std::collections::HashMap;
@@ -18,6 +19,7 @@ use highwater_log::{Appended, BatchTemplate, OwnedHeader};
 use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::{Offset, PartitionIndex, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
+pub use self::placement::partition_of_key;
 use self::work::{Batch, Work};
 use super::error::ApiError;
 use super::{CLIENT_ID, compute, quotas};

@@ -3,10 +3,13 @@
 
 use highwater_broker::session::{Session, ShareOffsetError};
 use highwater_broker::topics::Mode;
+use highwater_config::Source;
+use highwater_config::share::is_share_config;
 use highwater_coordinator::groups::admin_requests;
 use highwater_security::acl::{Operation, Resource};
 
 use super::{Receivers, check_group_id, describe};
+use crate::admin::configs::{self, ConfigOwner};
 use crate::admin::groups::{self, UNKNOWN_GROUP};
 use crate::admin::reset::{OffsetReset, ResetTarget, TopicScope, plan_resets};
 use crate::error::ApiError;
@@ -47,7 +50,7 @@ pub async fn reset(
     Ok(planned.into_iter().map(OffsetReset::of).collect())
 }
 
-/// Deletes a group, or only its state for `topic`.
+/// Deletes a group with its configs, or only its state for `topic`.
 pub async fn delete(
     session: &Session,
     receivers: &Receivers,
@@ -58,10 +61,27 @@ pub async fn delete(
     // This also keeps DeleteGroups from deleting a consumer group.
     vacate(session, receivers, group).await?;
     let Some(topic) = topic else {
-        return groups::send(session, group, admin_requests::delete_group(group)).await;
+        remove_configs(session, group, Mode::ValidateOnly).await?;
+        groups::send(session, group, admin_requests::delete_group(group)).await?;
+        return remove_configs(session, group, Mode::Apply).await;
     };
     let mut outcomes = session.delete_share_offsets(group, [topic].into_iter())?.await?;
     outcomes.remove(0).map(drop).map_err(|error| failure(error, topic))
+}
+
+/// DeleteGroups keeps them, so that a new queue of the same name would get them.
+async fn remove_configs(session: &Session, group: &str, mode: Mode) -> Result<(), ApiError> {
+    if !session.allows(Operation::DescribeConfigs, Resource::group(group)) {
+        return Ok(());
+    }
+    let owner = ConfigOwner::Group(group.to_owned());
+    let mut set = configs::describe(session, &owner)?;
+    set.retain(|config| config.source == Source::Group && is_share_config(&config.name));
+    if set.is_empty() {
+        return Ok(());
+    }
+    let removals = set.into_iter().map(|config| (config.name.into_owned(), None));
+    configs::alter(session, &owner, removals.collect(), mode).await
 }
 
 fn authorize(session: &Session, operation: Operation, group: &str) -> Result<(), ApiError> {

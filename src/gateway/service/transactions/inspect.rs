@@ -8,7 +8,9 @@ use highwater_broker::session::Session;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
 use highwater_coordinator::transactions::{InitProducer, TransactionDescription, TransactionState};
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{ProducerIdAndEpoch, TopicPartition, TransactionResult};
+use highwater_types::{TopicPartition, TransactionResult};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::begin::INIT_VERSION;
 use super::outcome::{describe, end_and_wait};
@@ -41,6 +43,19 @@ pub struct Described {
     pub description: TransactionDescription,
     /// The principal, if this is an open transaction of the gateway.
     pub owner: Option<String>,
+}
+
+/// Names one transaction of a transactional id. A field that is absent matches any.
+#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ChosenTransaction {
+    /// Refuses with 409 unless the open transaction has this producer id.
+    producer_id: Option<i64>,
+    /// Likewise, this producer epoch.
+    producer_epoch: Option<i16>,
+    /// Likewise, this start. Some producers keep their epoch from one transaction to the next.
+    start_timestamp: Option<i64>,
 }
 
 #[derive(Default)]
@@ -92,6 +107,7 @@ impl Transactions {
         self: &Arc<Self>,
         session: &Session,
         id: &str,
+        chosen: ChosenTransaction,
     ) -> Result<Described, ApiError> {
         session.authorize_producer(Some(id))?;
         let none_open = || ApiError::new(409, format!("{id} has no open transaction"));
@@ -100,14 +116,16 @@ impl Transactions {
                 session.authorize(Operation::Alter, Resource::CLUSTER)?;
             }
             let mut locked = entry.lock().await.ok_or_else(none_open)?;
+            chosen.check(id, &describe(session, id).await?.ok_or_else(none_open)?)?;
             let status = self.end(session, &mut locked, TransactionResult::Abort).await?;
             status.require(State::RolledBack)?;
         } else {
             let description = describe(session, id).await?.ok_or_else(|| not_found(id))?;
+            chosen.check(id, &description)?;
             if description.state != TransactionState::Ongoing {
                 return Err(none_open());
             }
-            abort_as_operator(session, id, description.producer).await?;
+            abort_as_operator(session, id, &description).await?;
         }
         session.audit_with("aborted a transaction", id, "");
         self.describe(session, id).await
@@ -129,18 +147,33 @@ impl Transactions {
     }
 }
 
-/// Aborts the open transaction of `writer`.
+impl ChosenTransaction {
+    fn check(self, id: &str, latest: &TransactionDescription) -> Result<(), ApiError> {
+        if self.producer_id.is_none_or(|chosen| chosen == latest.producer.id.get())
+            && self.producer_epoch.is_none_or(|chosen| chosen == latest.producer.epoch.get())
+            && self.start_timestamp.is_none_or(|chosen| chosen == latest.start.get())
+        {
+            return Ok(());
+        }
+        Err(ApiError::new(409, format!("that transaction of {id} has ended; nothing was aborted")))
+    }
+}
+
+/// Aborts the transaction `open`.
 async fn abort_as_operator(
     session: &Session,
     id: &str,
-    writer: ProducerIdAndEpoch,
+    open: &TransactionDescription,
 ) -> Result<(), ApiError> {
+    let writer = open.producer;
     let Err(error) = end_and_wait(session, id, writer, TransactionResult::Abort).await else {
         return Ok(());
     };
     let found = describe(session, id).await?;
     if !found.is_some_and(|transaction| {
-        transaction.state == TransactionState::Ongoing && transaction.producer == writer
+        transaction.state == TransactionState::Ongoing
+            && transaction.producer == writer
+            && transaction.start == open.start
     }) {
         return Err(error.into());
     }

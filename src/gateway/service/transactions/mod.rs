@@ -29,7 +29,7 @@ use tokio::sync::{Notify, OnceCell, OwnedMutexGuard};
 pub(crate) use self::begin::INIT_VERSION;
 pub use self::begin::{Begin, CheckBack};
 use self::check_back::AllowList;
-pub use self::inspect::{Described, ListQuery};
+pub use self::inspect::{ChosenTransaction, Described, ListQuery};
 use self::journal::Stored;
 pub(crate) use self::outcome::end_and_wait;
 pub use self::send::{Sent, TopicRecord};
