@@ -66,6 +66,7 @@ static FILES: &[File] = &[
     embed!("pages/schemas/list.js"),
     embed!("pages/schemas/names.js"),
     embed!("pages/schemas/subject.js"),
+    embed!("pages/schemas/verdict.js"),
     embed!("pages/security/acls.js"),
     embed!("pages/security/page.js"),
     embed!("pages/security/quotas.js"),

@@ -11,4 +11,8 @@ import "./clients.js";
 import "./history.js";
 import "./schemas.js";
 import "./security.js";
+import "./actions.js";
+import "./answers.js";
+import "./entries.js";
+import "./logins.js";
 import "./large.js";

@@ -31,9 +31,9 @@ suite("security", { options, login: { username: "admin", password: "root" } }, (
     await alice.column("Name", ["open"]);
     await alice.visit("topics/open");
     await alice.column("Value", ["hello"]);
-    await alice.press("Produce");
-    await alice.press("Produce", alice.dialog);
-    await alice.sees(/authoriz/i, alice.dialog.getByRole("alert"));
+    await alice.visit("topics/open/partitions");
+    await alice.column("End offset", ["1"]);
+    assert.equal(await alice.main.getByRole("button", { name: /Produce|Delete|Add/ }).count(), 0);
     await alice.visit("topics/secret");
     await alice.sees("Not found");
     for (const path of [
@@ -68,11 +68,12 @@ suite("security", { options, login: { username: "admin", password: "root" } }, (
   test("one ACL is deleted, and a user", async (ui) => {
     await ui.visit("security/acls");
     await ui.press("Create ACLs");
+    await ui.enter({ Resource: "Group" });
     await ui.dialog.getByLabel("Read", { exact: true }).check();
     await ui.submit("Create", { Principal: "User:alice", Match: "Starts with", Name: MARKUP });
     await ui.press("Delete", ui.row("open"));
     await ui.submit("Delete");
-    await ui.column("Resource", [`Topic starting with ${MARKUP}`]);
+    await ui.column("Resource", [`Group starting with ${MARKUP}`]);
     await ui.visit("security/users");
     await ui.press("Delete", ui.row("alice"));
     await ui.submit("Delete");

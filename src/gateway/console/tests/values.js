@@ -1,10 +1,10 @@
 // The tasks of someone who looks for their own data, on a topic that Debezium has written.
 
-/** @import { Console } from "./support/browser.js" */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { it } from "node:test";
 import { csvLine } from "../src/lib/csv.js";
+import { parseKeepingNumbers } from "../src/lib/json.js";
 import { suite } from "./support/suite.js";
 
 const EVENTS = new URL("../../../../tests/golden/debezium/orders.tsv", import.meta.url);
@@ -31,17 +31,6 @@ async function prepare(broker) {
   });
   await broker.produce("orders", records);
   await broker.register("payments-value", PAYMENT);
-}
-
-/**
- * @param {Console} ui
- * @param {string} format
- */
-async function exported(ui, format) {
-  await ui.press("Export");
-  const submitted = ui.submit("Export", { "File format": format });
-  const [download] = await Promise.all([ui.page.waitForEvent("download"), submitted]);
-  return readFile(await download.path(), "utf8");
 }
 
 /**
@@ -84,10 +73,10 @@ suite("values", { options, prepare }, (test) => {
 
   test("are exported as CSV in which text stays text", async (ui) => {
     await ui.visit("topics/orders?start=oldest&where=after.id >= 3 and after.id <= 5");
-    const [heading = "", ...rows] = (await exported(ui, "CSV, for a spreadsheet")).split("\r\n");
+    const [heading = "", ...rows] = (await ui.exported("CSV, for a spreadsheet")).split("\r\n");
     assert.match(heading, /^\ufeff"partition","offset","time","key.id","value.after.id",/);
     assert.equal(rows.length, 4);
-    assert.ok(rows[0]?.includes(',"Ada Lovelace",1200.50,7,"2026-12-30",'));
+    assert.ok(rows[0]?.includes(',"Ada Lovelace",1200.50,7,"\'2026-12-30",'));
     assert.ok(rows[0]?.includes('"Two lines,\nwith ""quotes"" and a\ttab"'));
     assert.ok(rows[1]?.includes(`"'=HYPERLINK(""http://x"",""y"")"`));
     assert.ok(rows[2]?.includes(",-1.28,"));
@@ -101,7 +90,7 @@ suite("values", { options, prepare }, (test) => {
   test("are exported as JSON Lines that the command produces again", async (ui, broker) => {
     // The page has the newest first.
     await ui.visit(`topics/orders?${ADA}`);
-    const lines = await exported(ui, "JSON Lines, which can be produced again");
+    const lines = await ui.exported("JSON Lines, which can be produced again");
     assert.match(lines, /"amount":1200\.50/);
     await broker.cliWith(lines, "produce", "copy", "--json");
     const originals = await stored(broker, "orders");
@@ -173,12 +162,26 @@ it("marks the text in CSV that a spreadsheet would evaluate or convert", () => {
     "SEPT2",
     "1 July",
     "#N/A",
+    "2026-12-28",
+    "2026-12-28T10:00:00",
+    "10:00:00",
     "1".repeat(41),
   ]) {
     assert.ok(csvLine([text]).startsWith(`"'`), text);
   }
   assert.equal(csvLine(["a;=1+1", "a\n@b"]), `"a;'=1+1","a\n'@b"\r\n`);
   assert.ok(csvLine([`${"1 june ".repeat(10_000)}x`]).startsWith('"1 june'));
-  const plain = csvLine(["Ada", "2026-12-28", "12 Main St", -1, true, null, {}]);
-  assert.equal(plain, `"Ada","2026-12-28","12 Main St",-1,true,,"{}"\r\n`);
+  const plain = csvLine(["Ada", "12 Main St", -1, true, null, {}]);
+  assert.equal(plain, `"Ada","12 Main St",-1,true,,"{}"\r\n`);
+});
+
+it("marks the numbers in CSV that have more than a spreadsheet's 15 digits", () => {
+  const line = (/** @type {string} */ number) => csvLine([parseKeepingNumbers(number)]).trimEnd();
+  for (const number of ["9007199254740993", "-0.1234567890123456", "1e400", "1e-400"]) {
+    assert.equal(line(number), `"'${number}"`);
+  }
+  for (const number of ["999999999999999", "1200.50", "0", "0.000000000000000001", "1e21"]) {
+    assert.equal(line(number), number);
+  }
+  assert.equal(csvLine([2n ** 63n - 1n]), `"'9223372036854775807"\r\n`);
 });

@@ -64,6 +64,7 @@ import { path, request } from "./http.js";
  * @property {(signal: AbortSignal) => Promise<Config[]>} list
  * @property {(name: string, value: string | null) => Promise<void>} set
  * @property {(config: Config) => boolean} isOverride whether there is a value to remove
+ * @property {boolean} [isReadOnly] the user may not change them
  */
 
 /** Without a limit, a broker that hangs would be shown as ready. */

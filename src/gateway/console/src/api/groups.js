@@ -5,7 +5,7 @@ import { queryString } from "../lib/location.js";
 import { path, request } from "./http.js";
 
 /** A group can consume thousands of topics. A list names this many, and its own page more. */
-export const TRUNCATE = { list: 3, details: 50, reset: 1000 };
+export const TRUNCATE = { list: 3, details: 50 };
 
 /**
  * @typedef {object} GroupSummary
@@ -26,6 +26,7 @@ export const TRUNCATE = { list: 3, details: 50, reset: 1000 };
  * @property {string} assignor
  * @property {Int64 | null} lag
  * @property {boolean} [is_lag_partial]
+ * @property {string[]} [authorized_operations]
  * @property {number} member_count
  * @property {Member[]} members those of the page
  * @property {string[]} topics
@@ -53,7 +54,8 @@ export const TRUNCATE = { list: 3, details: 50, reset: 1000 };
 
 /**
  * @typedef {object} Reset
- * @property {string} to `earliest`, `latest`, `offset`, `shift` or `timestamp`
+ * @property {string} to `earliest`, `latest`, `offset`, `shift`, `timestamp` or `preview`
+ * @property {(TopicPartition & Pick<PartitionReset, "committed_offset" | "new_offset">)[]} [partitions]
  * @property {Int64} [value]
  * @property {{ topic: string, partitions?: number[] }[]} [topics]
  * @property {boolean} dry_run
@@ -61,13 +63,10 @@ export const TRUNCATE = { list: 3, details: 50, reset: 1000 };
 
 /**
  * @typedef {TopicPartition & { committed_offset: Int64 | null, new_offset: Int64,
- *   end_offset: Int64, warning: string | null }} PartitionReset
+ *   start_offset: Int64, end_offset: Int64, warning: string | null }} PartitionReset
  */
 
-/**
- * @typedef {(reset: Reset) =>
- *   Promise<{ partitions: PartitionReset[], omitted_partitions?: number }>} ResetOffsets
- */
+/** @typedef {(reset: Reset) => Promise<{ partitions: PartitionReset[] }>} ResetOffsets */
 
 /**
  * @param {Page & { topic?: string }} query
@@ -107,8 +106,20 @@ export async function deleteOffsets(id, topic) {
  * @returns {ResetOffsets}
  */
 export function groupReset(id) {
-  const query = `${idQuery(id)}&truncate=${TRUNCATE.reset}`;
-  return (body) => request("POST", `/api/v1/groups/-/reset-offsets${query}`, { body });
+  const route = `/api/v1/groups/-/reset-offsets${idQuery(id)}`;
+  return (body) => request("POST", route, { body, isDryRun: body.dry_run });
+}
+
+/**
+ * Sets the offsets that a dry run has returned, unless the group has moved since.
+ * @param {ResetOffsets} reset
+ * @param {PartitionReset[]} previewed
+ */
+export async function applyReset(reset, previewed) {
+  const partitions = previewed.map(({ topic, partition, committed_offset, new_offset }) => {
+    return { topic, partition, committed_offset, new_offset };
+  });
+  await reset({ to: "preview", partitions, dry_run: false });
 }
 
 /**

@@ -7,6 +7,8 @@ import { queryString } from "../lib/location.js";
 /** A proxy may serve the gateway below a path. `fetch` refuses a base that has a password. */
 const BASE = new URL(".", location.origin + location.pathname).href;
 
+const UNKNOWN_OUTCOME = "The outcome is unknown, so check it before you try again.";
+
 export class ApiError extends Error {
   /**
    * @param {number} code its first three digits are the HTTP status; 0 if there was no response
@@ -17,6 +19,23 @@ export class ApiError extends Error {
     this.code = code;
     this.status = Number(String(code).slice(0, 3));
   }
+}
+
+/**
+ * @param {unknown} error
+ * @param {number[]} statuses
+ */
+export function hasStatus(error, ...statuses) {
+  return error instanceof ApiError && statuses.includes(error.status);
+}
+
+/**
+ * Whether the user has a right on a topic or group. A broker of an earlier release does not say.
+ * @param {{ authorized_operations?: string[] } | undefined} resource
+ * @param {string} operation
+ */
+export function may(resource, operation) {
+  return resource?.authorized_operations?.includes(operation) ?? true;
 }
 
 /** @param {unknown} error */
@@ -48,6 +67,7 @@ export function path(literals, ...values) {
  * @property {unknown} [body]
  * @property {string} [json] the text of the body, instead of `body`
  * @property {AbortSignal} [signal]
+ * @property {boolean} [isDryRun] a request that changes nothing, although it is no GET
  * @property {string} [accept]
  * @property {(text: string) => unknown} [parser]
  */
@@ -77,28 +97,40 @@ export function bestMatches(search, limit) {
  * @returns {Promise<T>}
  */
 export async function request(method, route, options = {}) {
-  const text = await (await send(method, route, options)).text();
+  const response = await send(method, route, options);
+  const text = await response.text().catch((error) => lost(error, method, options));
   return /** @type {T} */ (text === "" ? undefined : (options.parser ?? parse)(text));
 }
 
 /**
  * Yields server-sent events, as many at a time as have arrived. `EventSource` would hide the reason
- * of a refusal.
+ * of a refusal. Throws if nothing arrives for `silenceMs`.
  * @param {string} route
- * @param {Options} options
+ * @param {Options & { signal: AbortSignal }} options
+ * @param {number} silenceMs
  */
-export async function* events(route, options) {
-  const response = await send("GET", route, { ...options, accept: "text/event-stream" });
-  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-  let unfinished = "";
-  for (let read = await reader?.read(); read?.value; read = await reader?.read()) {
-    const blocks = (unfinished + read.value).split("\n\n");
-    unfinished = blocks.pop() ?? "";
-    yield blocks.map((block) => ({
-      id: fieldOf(block, "id"),
-      name: fieldOf(block, "event"),
-      data: fieldOf(block, "data"),
-    }));
+export async function* events(route, options, silenceMs) {
+  const silence = new AbortController();
+  const expire = () => silence.abort(new DOMException("no data", "TimeoutError"));
+  let timer = setTimeout(expire, silenceMs);
+  try {
+    const signal = AbortSignal.any([options.signal, silence.signal]);
+    const response = await send("GET", route, { ...options, signal, accept: "text/event-stream" });
+    const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+    let unfinished = "";
+    for (let read = await reader?.read(); read?.value; read = await reader?.read()) {
+      clearTimeout(timer);
+      timer = setTimeout(expire, silenceMs);
+      const blocks = (unfinished + read.value).split("\n\n");
+      unfinished = blocks.pop() ?? "";
+      yield blocks.map((block) => ({
+        id: fieldOf(block, "id"),
+        name: fieldOf(block, "event"),
+        data: fieldOf(block, "data"),
+      }));
+    }
+  } finally {
+    clearTimeout(timer);
   }
 }
 
@@ -121,14 +153,34 @@ async function send(method, route, options) {
   const headers = new Headers({ accept });
   if (json !== undefined) headers.set("content-type", "application/json");
   const init = { method, headers, signal, body: json };
-  const response = await fetch(BASE + route.slice(1) + queryString(query), init).catch((error) => {
-    throw signal?.aborted ? error : new ApiError(0, "the broker cannot be reached");
-  });
+  const url = BASE + route.slice(1) + queryString(query);
+  const response = await fetch(url, init).catch((error) => lost(error, method, options));
   if (response.ok) return response;
   // A proxy's error is not JSON.
   const error = await response.json().catch(() => ({}));
-  throw new ApiError(
-    error.error_code ?? response.status,
-    error.message ?? `HTTP ${response.status}`,
-  );
+  const message = error.message ?? `HTTP ${response.status}`;
+  const isInDoubt = response.status >= 500 && isChange(method, options);
+  const text = isInDoubt ? `${message.replace(/\.$/, "")}. ${UNKNOWN_OUTCOME}` : message;
+  throw new ApiError(error.error_code ?? response.status, text);
+}
+
+/**
+ * A browser does not tell whether the request or its response was lost.
+ * @param {unknown} error
+ * @param {string} method
+ * @param {Options} options
+ * @returns {never}
+ */
+function lost(error, method, options) {
+  if (options.signal?.aborted) throw error;
+  if (!isChange(method, options)) throw new ApiError(0, "the broker cannot be reached");
+  throw new ApiError(0, `The broker did not respond. ${UNKNOWN_OUTCOME}`);
+}
+
+/**
+ * @param {string} method
+ * @param {Options} options
+ */
+function isChange(method, { isDryRun }) {
+  return method !== "GET" && !isDryRun;
 }

@@ -23,6 +23,9 @@ export const SERIALIZERS = {
 
 const RECONNECT_MS = 1000;
 
+/** The broker sends something at least every 10 s. */
+const TAIL_SILENCE_MS = 15_000;
+
 /**
  * @typedef {object} Payload
  * @property {"text" | "json" | "base64" | "schema" | "readable" | "connect" | "internal" | keyof typeof SERIALIZERS} encoding
@@ -87,6 +90,15 @@ export async function getRecord(topic, { partition, offset }, formats) {
 }
 
 /**
+ * Whether a list has left out something of `record`, which {@link getRecord} returns.
+ * @param {StoredRecord} record
+ */
+export function isPreview({ key, value, headers }) {
+  const payloads = [key, value, ...headers.map((it) => it.value)];
+  return payloads.some((it) => it?.truncated || it?.deferred);
+}
+
+/**
  * Yields the records that are appended from now on. The first batch shows that the tail is open.
  * After a lost connection it resumes where it was.
  * @param {string} topic
@@ -100,7 +112,8 @@ export async function* tail(topic, query, signal) {
   let cursor;
   for (;;) {
     try {
-      for await (const batch of events(route, { query: { ...query, cursor }, signal })) {
+      const options = { query: { ...query, cursor }, signal };
+      for await (const batch of events(route, options, TAIL_SILENCE_MS)) {
         cursor = batch.findLast((it) => it.id)?.id ?? cursor;
         yield* tailBatch(batch);
       }
@@ -138,7 +151,8 @@ export function getExample(topic) {
 }
 
 /**
- * @param {string} topic
+ * Fails if the topic has been deleted, also if another has taken its name.
+ * @param {{ name: string, id: string }} topic
  * @param {Pick<StoredRecord, "key" | "value" | "headers"> & { partition?: number }} record
  * @returns {Promise<{ partition: number, offset: Int64 }>}
  */
@@ -147,8 +161,9 @@ export function produce(topic, { partition, key, value, headers }) {
     (it) => `{"key":${stringify(it.key)},"value":${payloadJson(it.value)}}`,
   );
   const parts = `"key":${payloadJson(key)},"value":${payloadJson(value)},"headers":[${pairs}]`;
+  const query = { topic_id: topic.id };
   const json = `{"partition":${partition ?? null},${parts}}`;
-  return request("POST", path`/api/v1/topics/${topic}/records`, { json });
+  return request("POST", path`/api/v1/topics/${topic.name}/records`, { json, query });
 }
 
 /**

@@ -2,8 +2,9 @@
 /** @import { TopicPartition } from "./groups.js" */
 /** @import { Page } from "./http.js" */
 /** @import { StoredRecord } from "./records.js" */
+import { duration } from "../lib/format.js";
 import { parseKeepingData } from "../lib/json.js";
-import { path, request } from "./http.js";
+import { messageOf, path, request } from "./http.js";
 
 /**
  * @typedef {object} ScheduleTopic
@@ -56,10 +57,14 @@ export function listSchedules(topic, query, signal) {
  */
 export async function createSchedule(topic, schedule) {
   const body = { format: "text", schedules: [schedule] };
-  /** @type {{ results: [{ due_at: number, error?: { message: string } }] }} */
-  const { results } = await request("POST", path`/api/v1/schedules/${topic}`, { body });
-  if (results[0].error) throw new Error(results[0].error.message);
-  return results[0].due_at;
+  try {
+    /** @type {{ results: [{ due_at: number, error?: { message: string } }] }} */
+    const { results } = await request("POST", path`/api/v1/schedules/${topic}`, { body });
+    if (results[0].error) throw new Error(results[0].error.message);
+    return results[0].due_at;
+  } catch (error) {
+    throw new Error(withDurations(messageOf(error)));
+  }
 }
 
 /**
@@ -71,4 +76,13 @@ export async function cancelSchedule(topic, { partition, offset }) {
     "DELETE",
     path`/api/v1/schedules/${topic}/partitions/${partition}/offsets/${offset}`,
   );
+}
+
+/**
+ * The broker gives a delay and its limit in milliseconds.
+ * @param {string} message
+ */
+function withDurations(message) {
+  const delays = /\d+ ms\b|(?<=delay\.ms \()\d+/g;
+  return message.replace(delays, (ms) => duration(Number.parseInt(ms, 10)));
 }

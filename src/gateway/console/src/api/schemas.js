@@ -1,7 +1,7 @@
 // The schema registry, through Confluent's API.
 
 /** @import { Page } from "./http.js" */
-import { ApiError, path, request } from "./http.js";
+import { bestMatches, hasStatus, path, request } from "./http.js";
 
 /** @typedef {{ name: string, subject: string, version: number }} Reference */
 
@@ -50,6 +50,16 @@ export function listSubjects(query, signal) {
 }
 
 /**
+ * Unlike the registry's routes, this does not fail for a subject that does not exist.
+ * @param {string} subject
+ * @param {AbortSignal} signal
+ */
+export async function findSubject(subject, signal) {
+  const { subjects } = await listSubjects(bestMatches(subject, 10), signal);
+  return subjects.find((it) => it.subject === subject);
+}
+
+/**
  * @param {string} subject
  * @param {AbortSignal} signal
  * @returns {Promise<number[]>}
@@ -82,7 +92,7 @@ export function versionsWithId(id, subject, limit, signal) {
 /**
  * @param {string} subject
  * @param {Schema} body
- * @returns {Promise<{ id: number }>}
+ * @returns {Promise<{ id: number, version: number }>}
  */
 export function register(subject, body) {
   return request("POST", path`/subjects/${subject}/versions`, { body });
@@ -94,7 +104,7 @@ export function register(subject, body) {
  * @returns {Promise<{ is_compatible: boolean, messages?: string[] }>}
  */
 export function checkCompatibility(subject, body) {
-  const options = { body, query: { verbose: true } };
+  const options = { body, query: { verbose: true }, isDryRun: true };
   return request("POST", path`/compatibility/subjects/${subject}/versions`, options);
 }
 
@@ -126,19 +136,63 @@ export async function getSettings(subject, signal) {
   return { compatibility: compatibilityLevel, mode };
 }
 
+/** @typedef {[name: "compatibility" | "mode", value: string]} Setting */
+
+/**
+ * Changes one or both settings, in this order. If the second is refused, the first is undone.
+ * @param {string | undefined} subject
+ * @param {Setting[]} settings
+ */
+export async function setSettings(subject, [first, second]) {
+  if (!first) return;
+  if (!second) return setSetting(subject, ...first);
+  const before = await ownSetting(subject, first[0]);
+  await setSetting(subject, ...first);
+  try {
+    await setSetting(subject, ...second);
+  } catch (error) {
+    await setSetting(subject, first[0], before);
+    throw error;
+  }
+}
+
+/**
+ * Empty if the subject follows the global setting.
+ * @param {string | undefined} subject
+ * @param {Setting[0]} name
+ */
+async function ownSetting(subject, name) {
+  try {
+    /** @type {{ compatibilityLevel?: string, mode?: string }} */
+    const own = await request("GET", settingRoute(subject, name));
+    return own.mode ?? own.compatibilityLevel ?? "";
+  } catch (error) {
+    if (hasStatus(error, 404)) return "";
+    throw error;
+  }
+}
+
 /**
  * @param {string | undefined} subject
- * @param {"compatibility" | "mode"} name
+ * @param {Setting[0]} name
+ */
+function settingRoute(subject, name) {
+  return (name === "mode" ? "/mode" : "/config") + scope(subject);
+}
+
+/**
+ * @param {string | undefined} subject
+ * @param {Setting[0]} name
  * @param {string} value empty to follow the global setting
  */
-export async function setSetting(subject, name, value) {
-  const route = (name === "mode" ? "/mode" : "/config") + scope(subject);
+async function setSetting(subject, name, value) {
+  const route = settingRoute(subject, name);
   const query = name === "mode" ? {} : { levelOnly: true };
   try {
     if (value) await request("PUT", route, { body: { [name]: value } });
     else await request("DELETE", route, { query });
   } catch (error) {
-    const isAlreadyUnset = !value && error instanceof ApiError && error.status === 404;
+    const isAlreadyUnset = !value && hasStatus(error, 404);
     if (!isAlreadyUnset) throw error;
   }
 }

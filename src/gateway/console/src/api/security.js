@@ -46,7 +46,7 @@ export async function deleteUser(name) {
 }
 
 /**
- * @param {Page} query
+ * @param {Page & { principal?: string | null }} query
  * @param {AbortSignal} signal
  * @returns {Promise<{ total: number, acls: Acl[] }>}
  */
@@ -54,9 +54,9 @@ export function listAcls(query, signal) {
   return request("GET", "/api/v1/acls", { query, signal });
 }
 
-/** @param {Acl} body */
-export async function createAcl(body) {
-  await request("POST", await v3("/acls"), { body });
+/** @param {Acl[]} data all or none of which are created */
+export async function createAcls(data) {
+  await request("POST", await v3("/acls:batch"), { body: { data } });
 }
 
 /** @param {Acl} acl */

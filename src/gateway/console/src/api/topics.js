@@ -15,12 +15,15 @@ const SCHEMAS_TOPIC = "_schemas";
  * @property {Int64 | null} size_bytes
  * @property {string | null} cleanup_policy
  * @property {Int64 | null} retention_ms
+ * @property {Int64 | null} [retention_bytes] for each partition
  * @property {"regular" | "delay" | "schedule" | "dead_letter" | null} kind
  */
 
 /**
  * @typedef {object} Topic
  * @property {string} name
+ * @property {string} id
+ * @property {string[]} [authorized_operations]
  * @property {boolean} is_internal
  * @property {Int64 | null} records
  * @property {Int64 | null} size_bytes
@@ -74,6 +77,27 @@ export async function getTopic(name, signal) {
 }
 
 /**
+ * Returns the topic as it is now. Throws if another has taken the name of the one that was shown.
+ * @param {Topic} shown
+ * @param {AbortSignal} signal
+ */
+export async function requireSameTopic({ name, id }, signal) {
+  const topic = await getTopic(name, signal);
+  if (topic.id !== id) {
+    throw new Error(`${name} has been deleted and created again, so nothing was changed.`);
+  }
+  return topic;
+}
+
+/**
+ * Throws for a name that was mistyped, to which nothing could be delivered.
+ * @param {string} name may be empty
+ */
+export async function requireTopic(name) {
+  if (name && !(await findTopic(name))) throw new Error(`The topic ${name} does not exist.`);
+}
+
+/**
  * @param {string} name
  * @param {number | undefined} partitions
  * @param {[string, string][]} configs
@@ -102,17 +126,17 @@ export async function setPartitionCount(name, total) {
 
 /**
  * @param {string} name
- * @param {number[]} partitions
- * @param {Int64} beforeOffset -1 for all records
+ * @param {{ partition: number, before_offset: Int64 }[]} partitions
  */
-export async function deleteRecords(name, partitions, beforeOffset) {
-  const body = {
-    partitions: partitions.map((partition) => ({ partition, before_offset: beforeOffset })),
-  };
+export async function deleteRecords(name, partitions) {
+  const body = { partitions };
   /** @type {{ partitions: { partition: number, error: { message: string } | null }[] }} */
   const result = await request("POST", path`/api/v1/topics/${name}/delete-records`, { body });
-  const failed = result.partitions.find((it) => it.error);
-  if (failed) throw new Error(`partition ${failed.partition}: ${failed.error?.message}`);
+  const failed = result.partitions.filter((it) => it.error);
+  if (!failed[0]) return;
+  const done = partitions.length - failed.length;
+  const others = done > 0 ? ` The records of ${done} of the partitions have been deleted.` : "";
+  throw new Error(`Partition ${failed[0].partition}: ${failed[0].error?.message}${others}`);
 }
 
 /** @param {string} name */

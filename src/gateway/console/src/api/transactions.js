@@ -23,9 +23,13 @@ export function listTransactions(signal) {
   return request("GET", "/api/v1/transactions", { query: { limit: 1000, truncate: 8 }, signal });
 }
 
-/** @param {string} id */
-export async function abortTransaction(id) {
-  await request("POST", path`/api/v1/transactions/${id}/abort`);
+/**
+ * Fails if this transaction has ended, even if its producer has begun another.
+ * @param {Transaction} transaction
+ */
+export async function abortTransaction({ id, producer_id, producer_epoch, start_timestamp }) {
+  const query = { producer_id, producer_epoch, start_timestamp };
+  await request("POST", path`/api/v1/transactions/${id}/abort`, { query });
 }
 
 /**

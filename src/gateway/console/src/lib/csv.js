@@ -22,8 +22,11 @@ const CONVERTED_WORDS = new Set(
 /** An error value, such as `#N/A`. */
 const ERROR = /^#(?:N\/A|[A-Z/0]+[!?])$/i;
 
-/** Dates and times of a schema are meant to be converted. */
-const ISO_8601 = /^(?:\d{4}-\d\d-\d\d|\d\d:\d\d:\d\d(?:\.\d+)?)$/;
+/** A date and time without a zone. */
+const ISO_8601 = /^\d{4}-\d\d-\d\dT[\d:.]+$/;
+
+/** A spreadsheet rounds a number to this many significant digits. */
+const DIGITS_MAX = 15;
 
 /** @param {unknown[]} values from `parseKeepingNumbers` */
 export function csvLine(values) {
@@ -35,7 +38,19 @@ function cell(value) {
   if (value === null || value === undefined) return "";
   if (typeof value === "string") return quote(value);
   const json = stringify(value);
-  return /^[[{]/.test(json) ? quote(json) : json;
+  return /^[[{]/.test(json) || isRounded(json) ? quote(json) : json;
+}
+
+/** @param {string} json */
+function isRounded(json) {
+  const [, mantissa] = /^-?([\d.]+)/.exec(json) ?? [];
+  if (mantissa === undefined) return false;
+  const digits = mantissa
+    .replace(".", "")
+    .replace(/^0+/, "")
+    .replace(/(?<!0)0+$/, "");
+  const size = Math.abs(Number(json));
+  return digits.length > DIGITS_MAX || size >= 1e308 || (digits !== "" && size < 1e-307);
 }
 
 /** @param {string} text */
@@ -50,7 +65,7 @@ function quote(text) {
  * @param {string} text
  */
 function isConverted(text) {
-  if (/^(?:true|false)$/i.test(text) || ERROR.test(text)) return true;
-  if (!/\d/.test(text) || ISO_8601.test(text)) return false;
+  if (/^(?:true|false)$/i.test(text) || ERROR.test(text) || ISO_8601.test(text)) return true;
+  if (!/\d/.test(text)) return false;
   return (text.toLowerCase().match(/\p{L}+/gu) ?? []).every((word) => CONVERTED_WORDS.has(word));
 }

@@ -26,6 +26,16 @@ export function valueAt(fields, path) {
 }
 
 /**
+ * Makes a path of names that were typed as a record shows them, such as `user.first name`.
+ * @param {string} text
+ */
+export function pathOf(text) {
+  if (!/\s/.test(text) || /[[\]'"=<>!]/.test(text)) return text;
+  const [, root = "", names = ""] = /^(?:(\$key|\$)\.)?(.*)$/s.exec(text) ?? [];
+  return names.split(".").reduce((path, name) => path + step(name, path), root);
+}
+
+/**
  * @param {string} name
  * @param {string} parent
  */

@@ -4,7 +4,7 @@
 /** @import { Column } from "../ui/table.js" */
 import { abortTransaction, endHalfMessage, listTransactions } from "../api/transactions.js";
 import { h } from "../lib/dom.js";
-import { duration, integer, words } from "../lib/format.js";
+import { dateTime, duration, integer, words } from "../lib/format.js";
 import { confirm, openForm } from "../ui/dialog.js";
 import { Live } from "../ui/live.js";
 import { badge, button, code, empty, header, muted, notice } from "../ui/parts.js";
@@ -60,10 +60,7 @@ export function transactionsPage({ signal }) {
   const live = new Live(signal, listTransactions, 2000);
   const table = new Table({
     label: "Transactions",
-    columns: [
-      ...COLUMNS,
-      actionColumn((it) => it.state === "Ongoing" && buttons(it, live.refresh)),
-    ],
+    columns: [...COLUMNS, actionColumn((it) => it.state === "Ongoing" && buttons(it, live))],
     key: (it) => it.id,
     search: (it) => `${it.id} ${it.partitions.map(({ topic }) => topic).join(" ")}`,
     empty: empty(
@@ -93,9 +90,11 @@ function ageOf({ state, start_timestamp: start }) {
 /**
  * Only its owner can commit a half message.
  * @param {Transaction} transaction
- * @param {() => unknown} done
+ * @param {Live<{ transactions: Transaction[], total: number }>} live
  */
-function buttons({ id, owner, timeout_ms }, done) {
+function buttons(transaction, live) {
+  const { id, owner } = transaction;
+  const done = live.refresh;
   const commit = () =>
     openForm({
       title: "Commit half message",
@@ -112,20 +111,30 @@ function buttons({ id, owner, timeout_ms }, done) {
       action: () => endHalfMessage(id, "rollback").then(() => `Rolled back ${id}`),
       done,
     });
+  // The button stays when its row goes on to the producer's next transaction.
   const abort = () =>
-    confirm({
-      title: "Abort transaction",
-      content: [
-        "The transaction that ",
-        code(id),
-        " has open is discarded, and its producer is fenced.",
-        timeout_ms === NO_TIMEOUT_MS &&
-          " It is part of a two-phase commit, so its database may have committed already.",
-      ],
-      submit: "Abort",
-      action: () => abortTransaction(id).then(() => `Aborted ${id}`),
-      done,
-    });
+    confirmAbort(live.value?.transactions.find((it) => it.id === id) ?? transaction, done);
   const isOwn = owner && owner === broker.value?.principal;
   return isOwn ? [button("Commit", commit), button("Roll back", rollBack)] : button("Abort", abort);
+}
+
+/**
+ * @param {Transaction} transaction
+ * @param {() => unknown} done
+ */
+function confirmAbort(transaction, done) {
+  const { id, start_timestamp: start, timeout_ms } = transaction;
+  confirm({
+    title: "Abort transaction",
+    content: [
+      "The transaction that ",
+      code(id),
+      ` began at ${dateTime(start)} is discarded, and its producer is fenced.`,
+      timeout_ms === NO_TIMEOUT_MS &&
+        " It is part of a two-phase commit, so its database may have committed already.",
+    ],
+    submit: "Abort",
+    action: () => abortTransaction(transaction).then(() => `Aborted ${id}`),
+    done,
+  });
 }

@@ -67,7 +67,8 @@ export function amountHint(control, config) {
 function amountOf(name, text) {
   if (CAN_BE_UNLIMITED.test(name) && text.trim().toLowerCase() === "unlimited") return -1n;
   const quantity = quantityOf(name);
-  return quantity && parseAmount(text, quantity);
+  const amount = name.endsWith("_byte_rate") ? text.replace(/\/s\s*$/, "") : text;
+  return quantity && parseAmount(amount, quantity);
 }
 
 /** @param {string} name */

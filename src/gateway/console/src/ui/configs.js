@@ -28,7 +28,9 @@ export function configTable(configs, signal, loaded) {
     columns: columns(configs, live),
     key: (config) => config.name,
     search: (config) => `${config.name} ${config.value}`,
-    tools: button("Set a config", () => editConfig(configs, undefined, live.refresh)),
+    tools:
+      !configs.isReadOnly &&
+      button("Set a config", () => editConfig(configs, undefined, live.refresh)),
     empty: empty("No configs", "There is nothing to configure here."),
     pageRows: 100,
   });
@@ -58,9 +60,11 @@ function columns(configs, live) {
     { title: "Value", cell: shownValue },
     { title: "Source", cell: sourceOf, class: "optional" },
     actionColumn((config) => [
-      configs.isOverride(config) &&
+      !configs.isReadOnly &&
+        configs.isOverride(config) &&
         button("Reset", () => reset(configs, config.name, live.refresh)),
-      !config.is_read_only &&
+      !configs.isReadOnly &&
+        !config.is_read_only &&
         button("Edit", () => editConfig(configs, current(config.name), live.refresh)),
     ]),
   ];

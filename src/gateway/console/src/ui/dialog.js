@@ -4,6 +4,7 @@
 import { messageOf } from "../api/http.js";
 import { fill, h, uniqueId } from "../lib/dom.js";
 import { field, input } from "./form.js";
+import { refreshAll } from "./live.js";
 import { button, notice } from "./parts.js";
 
 const TOAST_MS = 5000;
@@ -27,6 +28,7 @@ export const toasts = h("div", { class: "toasts", role: "status" });
  * @typedef {object} OpenForm
  * @property {HTMLFormElement} form
  * @property {HTMLElement} body
+ * @property {HTMLElement} problem shows why the action has failed, until the input changes
  * @property {HTMLButtonElement} submitter
  * @property {AbortSignal} signal aborts when the dialog closes
  */
@@ -57,17 +59,27 @@ export function openForm({ title, content, submit, action, done, danger, wide })
       if (dialog.open) fill(problem, notice("danger", messageOf(error)));
       else toast(`${title} did not finish: ${messageOf(error)}`);
       problem.firstElementChild?.scrollIntoView({ block: "nearest" });
+      // The cause may be a change that the page does not show yet.
+      refreshAll();
     } finally {
       submitter.ariaDisabled = null;
     }
   };
 
+  const oninput = () => fill(problem);
   const heading = h("h2", { id: uniqueId() }, title);
   const body = h("div", { class: "stack" }, content);
-  const form = h("form", { onsubmit }, heading, body, problem, h("footer", {}, cancel, submitter));
+  const form = h(
+    "form",
+    { onsubmit, oninput },
+    heading,
+    body,
+    problem,
+    h("footer", {}, cancel, submitter),
+  );
   const dialog = openDialog({ class: wide && "wide", "aria-labelledby": heading.id }, form);
   dialog.addEventListener("close", () => closing.abort(new Error("the dialog was closed")));
-  return { form, body, submitter, signal: closing.signal };
+  return { form, body, problem, submitter, signal: closing.signal };
 }
 
 /**

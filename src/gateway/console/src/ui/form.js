@@ -30,6 +30,15 @@ export function input(attributes = {}) {
 }
 
 /**
+ * An input for a new name, in which a space at either end would not be noticed.
+ * @param {Attributes} [attributes]
+ */
+export function nameInput(attributes = {}) {
+  const title = "A name without a space at its start or end";
+  return input({ pattern: String.raw`\S(.*\S)?`, title, ...attributes });
+}
+
+/**
  * An input for digits. It is not of the type `number`, which rounds 64-bit values.
  * @param {Attributes} [attributes]
  */

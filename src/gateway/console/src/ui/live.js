@@ -1,7 +1,7 @@
 // Data that a page loads and keeps current.
 
 /** @import { Content } from "../lib/dom.js" */
-import { ApiError, messageOf } from "../api/http.js";
+import { ApiError, hasStatus, messageOf } from "../api/http.js";
 import { h, patch } from "../lib/dom.js";
 import { button, code, empty, notice } from "./parts.js";
 
@@ -12,6 +12,14 @@ const CHART_PAUSE_FACTOR = 2;
 
 /** The interval for data that seldom changes. */
 export const SLOW_INTERVAL_MS = 10_000;
+
+/** Has the event `stale` when anything that the page shows may have changed. */
+const everything = new EventTarget();
+
+/** Loads the whole page's data again. */
+export function refreshAll() {
+  everything.dispatchEvent(new Event("stale"));
+}
 
 /**
  * Loads a value, and again at an interval. That pauses while the browser's tab is hidden.
@@ -42,6 +50,7 @@ export class Live {
     this.#load = load;
     this.#intervalMs = intervalMs;
     if (intervalMs) document.addEventListener("visibilitychange", this.#poll, { signal });
+    everything.addEventListener("stale", () => this.#isRefused || this.refresh(), { signal });
     void this.refresh();
   }
 
@@ -62,15 +71,20 @@ export class Live {
     if (this.#signal.aborted || generation !== this.#generation) return;
     this.#error = result.status === "rejected" ? result.reason : undefined;
     if (result.status === "fulfilled") this.#loaded = { value: result.value };
-    // Repeating a refused request would fill the audit log, or keep asking for a password.
-    const isRefused = this.#error instanceof ApiError && [401, 403].includes(this.#error.status);
-    if (this.#intervalMs && !isRefused) {
+    // What has been deleted or hidden is not merely out of date.
+    if (hasStatus(this.#error, 403, 404)) this.#loaded = undefined;
+    if (this.#intervalMs && !this.#isRefused) {
       const factor = this.#feedsChart ? CHART_PAUSE_FACTOR : PAUSE_FACTOR;
       const pause = Math.max(this.#intervalMs, (performance.now() - started) * factor);
       this.#timer = setTimeout(this.#poll, Math.min(pause, 60_000));
     }
     this.#loads.dispatchEvent(new Event("load"));
   };
+
+  /** Repeating a refused request would fill the audit log, or keep asking for a password. */
+  get #isRefused() {
+    return hasStatus(this.#error, 401, 403);
+  }
 
   #poll = () => {
     if (!this.#signal.aborted && (this.#feedsChart || !document.hidden)) void this.refresh();
@@ -110,13 +124,13 @@ export class Live {
    */
   render(view, signal) {
     const element = h("div", { class: "contents" });
-    this.watch(() => this.#loaded && patch(element, view(this.#loaded.value)), signal);
+    this.watch(() => patch(element, this.#loaded && view(this.#loaded.value)), signal);
     return element;
   }
 
   /**
    * Returns an element that shows the progress or failure of the first load, and then the content,
-   * which is built once.
+   * which is built once. It is removed when what it shows has been deleted.
    * @param {(first: T) => Content} build
    * @param {AbortSignal} [signal]
    */
@@ -125,6 +139,7 @@ export class Live {
     const element = h("div", { class: "stack" }, status);
     this.watch(() => {
       patch(status, this.#status());
+      if (!this.#loaded) status.nextSibling?.remove();
       if (this.#loaded && element.childElementCount === 1) {
         element.append(h("div", { class: "contents" }, build(this.#loaded.value)));
       }
@@ -135,8 +150,13 @@ export class Live {
   #status() {
     if (!this.#error) return !this.#loaded && loading();
     if (!this.#loaded) return failure(this.#error, this.refresh);
-    return notice("warning", `This may be out of date: ${messageOf(this.#error)}`);
+    return outOfDate(this.#error);
   }
+}
+
+/** @param {unknown} error of the last load */
+export function outOfDate(error) {
+  return notice("warning", `This may be out of date: ${messageOf(error)}`);
 }
 
 /**

@@ -4,7 +4,7 @@
 /** @import { Content } from "../lib/dom.js" */
 /** @import { Parameters } from "../lib/location.js" */
 /** @import { Column } from "./table.js" */
-import { getRecord, SERIALIZERS, textOf } from "../api/records.js";
+import { getRecord, isPreview, SERIALIZERS, textOf } from "../api/records.js";
 import { fromBase64, hexDump, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
 import { bytes, dateTime, visible } from "../lib/format.js";
@@ -59,10 +59,9 @@ export function recordLink({ topic, partition, offset }, label) {
  * @param {{ formats?: Parameters, actions?: (whole: StoredRecord) => Content }} [options]
  */
 export function recordDetails(topic, record, signal, { formats, actions } = {}) {
-  const payloads = [record.key, record.value, ...record.headers.map((it) => it.value)];
   /** @param {StoredRecord} whole */
   const show = (whole) => fullRecord(topic, whole, actions?.(whole));
-  if (!payloads.some((it) => it?.truncated || it?.deferred)) return show(record);
+  if (!isPreview(record)) return show(record);
   return new Live(signal, () => getRecord(topic, record, formats)).whenLoaded(show);
 }
 

@@ -4,7 +4,7 @@
 /** @import { Options } from "./table.js" */
 import { h, patch } from "../lib/dom.js";
 import { count, integer } from "../lib/format.js";
-import { failure, loading } from "./live.js";
+import { failure, Live, loading, outOfDate } from "./live.js";
 import { button, empty, muted } from "./parts.js";
 import { Table } from "./table.js";
 
@@ -41,16 +41,21 @@ export class Scan {
   #signal;
 
   /**
-   * @param {Options<Row> & { noun: string, step: Step<Row> }} options
+   * @param {Options<Row> & { noun: string, step: Step<Row>, intervalMs?: number }} options
+   *   with an interval, the list follows the broker
    * @param {AbortSignal} signal
    */
   constructor(options, signal) {
     this.#options = options;
     this.#signal = signal;
     this.#table = new Table({ ...options, empty: this.#empty, pageRows: ROWS_MAX });
+    const stale = h("div", { class: "contents" });
     const status = h("div", { class: "toolbar status" }, this.#summary, this.#more);
-    this.element = h("div", { class: "stack" }, this.#table.element, this.#problem, status);
+    this.element = h("div", { class: "stack" }, stale, this.#table.element, this.#problem, status);
     void this.#load();
+    if (!options.intervalMs) return;
+    const live = new Live(signal, this.#reload, options.intervalMs);
+    live.watch(() => patch(stale, Boolean(live.error) && outOfDate(live.error)));
   }
 
   /** Loads the list again from its start. */
@@ -83,6 +88,30 @@ export class Scan {
     this.#running = undefined;
     this.#draw();
   }
+
+  /**
+   * Replaces the rows at once, so that the list does not flicker.
+   * @param {AbortSignal} signal
+   */
+  #reload = async (signal) => {
+    const shown = this.#rows;
+    const wanted = Math.min(ROWS_MAX, shown.length + (this.#cursor === null ? BATCH_ROWS : 0));
+    if (this.#running || this.#found > ROWS_MAX || wanted === 0) return;
+    /** @type {Row[]} */
+    const rows = [];
+    /** @type {string | null | undefined} */
+    let cursor;
+    while (cursor !== null && rows.length < wanted) {
+      const step = await this.#options.step({ cursor, limit: wanted - rows.length }, signal);
+      if (this.#running || this.#rows !== shown) return;
+      rows.push(...step.rows);
+      cursor = step.cursor;
+    }
+    this.#rows = rows;
+    this.#cursor = cursor;
+    this.#found = rows.length;
+    this.#draw();
+  };
 
   #draw() {
     this.#table.setRows(this.#rows).element.hidden = Boolean(this.#error) && this.#found === 0;

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
+import { createTopicsRequest } from "./kafka.js";
 
 const BINARY = process.env.HIGHWATER_BIN ?? "highwater";
 const TOPICS_PER_REQUEST = 2500;
@@ -38,7 +39,8 @@ export class Broker {
 
   /**
    * @param {import("node:child_process").ChildProcessWithoutNullStreams} child
-   * @param {{ gateway: string, bootstrap: string, control: string }} addresses
+   * @param {{ gateway: string, bootstrap: string, control: string,
+   *   client?: { librdkafka: Record<string, string> } }} addresses
    * @param {Login} [login]
    */
   constructor(child, addresses, login) {
@@ -47,6 +49,7 @@ export class Broker {
     this.#login = login;
     this.url = addresses.gateway;
     this.bootstrap = addresses.bootstrap;
+    this.librdkafka = addresses.client?.librdkafka ?? {};
   }
 
   /** @param {Login} login */
@@ -58,6 +61,32 @@ export class Broker {
     if (this.#process.exitCode !== null) return;
     this.#process.stdin.end();
     await once(this.#process, "exit");
+  }
+
+  /**
+   * Runs `work` while the process is stopped, so that its connections are open but silent.
+   * @param {() => Promise<void>} work
+   */
+  async whileFrozen(work) {
+    this.#process.kill("SIGSTOP");
+    try {
+      await work();
+    } finally {
+      this.#process.kill("SIGCONT");
+    }
+  }
+
+  /**
+   * Sends a small Kafka request, and returns the body of its response.
+   * @param {Buffer} frame
+   * @returns {Promise<Buffer>}
+   */
+  async call(frame) {
+    const socket = this.#connect();
+    socket.write(frame);
+    const [response] = await once(socket, "data");
+    socket.destroy();
+    return response.subarray(8);
   }
 
   /** @param {"crash" | "restart"} action */
@@ -167,16 +196,52 @@ export class Broker {
     await this.request("POST", `${await this.v3()}/topics`, topic);
   }
 
+  /** @param {string} name */
+  async deleteTopic(name) {
+    await this.request("DELETE", `${await this.v3()}/topics/${name}`);
+  }
+
+  /** @returns {Promise<string[]>} */
+  async topicNames() {
+    const { topics } = await this.request("GET", "/api/v1/topics");
+    return topics.map((/** @type {{ name: string }} */ topic) => topic.name);
+  }
+
+  /**
+   * Creates a group or queue, or moves it.
+   * @param {string} owner such as `groups/billing`
+   * @param {string} topic
+   * @param {number} value
+   */
+  async setOffset(owner, topic, value) {
+    const reset = { to: "offset", value, topics: [{ topic }], dry_run: false };
+    await this.request("POST", `/api/v1/${owner}/reset-offsets`, reset);
+  }
+
+  /**
+   * Fails the next record of a queue, and waits until the queue has `total` dead letters.
+   * @param {string} queue
+   * @param {string} topic
+   * @param {{ action?: "reject" | "release", reason?: string, total: number }} failure
+   */
+  async fail(queue, topic, { action = "reject", reason, total }) {
+    const route = `/api/v1/queues/${queue}`;
+    const receive = { topics: [topic], timeout: 60_000 };
+    const [{ receipt }] = (await this.request("POST", `${route}/receive`, receive)).records;
+    await this.request("POST", `${route}/acknowledge`, { [action]: [receipt], reason });
+    await until(async () => {
+      const page = await this.request("GET", `${route}/dead-letters`);
+      return page.dead_letters.length === total;
+    });
+  }
+
   /**
    * Uses the Kafka protocol, which creates thousands of topics in one request.
    * @param {string[]} names
    */
   async createTopics(names) {
     for (let at = 0; at < names.length; at += TOPICS_PER_REQUEST) {
-      const socket = this.#connect();
-      socket.write(createTopicsRequest(names.slice(at, at + TOPICS_PER_REQUEST)));
-      await once(socket, "data");
-      socket.destroy();
+      await this.call(createTopicsRequest(names.slice(at, at + TOPICS_PER_REQUEST)));
     }
     const { total } = await this.request("GET", "/api/v1/topics?limit=1");
     assert.ok(total >= names.length, `only ${total} topics exist`);
@@ -249,29 +314,10 @@ function base64(bytes) {
 }
 
 /**
- * CreateTopics version 2, for topics with one partition.
- * @param {string[]} names in ASCII
+ * Repeats a request until its response is the expected one.
+ * @param {() => Promise<boolean>} isDone
  */
-function createTopicsRequest(names) {
-  /** @type {(size: number) => (value: number) => Buffer} */
-  const integer = (size) => (value) => {
-    const bytes = Buffer.alloc(size);
-    bytes.writeIntBE(value, 0, size);
-    return bytes;
-  };
-  const [int8, int16, int32] = [integer(1), integer(2), integer(4)];
-  // API key, version, correlation id, and no client id.
-  const header = [int16(19), int16(2), int32(1), int16(-1)];
-  // Partitions, replication factor, and no assignments or configs.
-  const settings = [int32(1), int16(1), int32(0), int32(0)];
-  const topics = names.flatMap((name) => [int16(name.length), Buffer.from(name), ...settings]);
-  const [timeoutMs, validateOnly] = [int32(600_000), int8(0)];
-  const request = Buffer.concat([
-    ...header,
-    int32(names.length),
-    ...topics,
-    timeoutMs,
-    validateOnly,
-  ]);
-  return Buffer.concat([int32(request.length), request]);
+export async function until(isDone) {
+  const deadline = Date.now() + 60_000;
+  while (!(await isDone())) assert.ok(Date.now() < deadline, `never true: ${isDone}`);
 }

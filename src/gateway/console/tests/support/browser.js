@@ -2,6 +2,7 @@
 
 /** @import { Browser, BrowserContextOptions, Locator, Page } from "playwright-core" */
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
@@ -159,6 +160,29 @@ export class Console {
     await this.press(name, this.dialog);
     await this.dialog.getByRole("alert").or(this.page.locator("body:not(:has(dialog))")).waitFor();
     assert.deepEqual(await this.dialog.getByRole("alert").allTextContents(), []);
+  }
+
+  /**
+   * Completes the open dialog, and waits for this refusal.
+   * @param {string} name of its button
+   * @param {Record<string, string>} values
+   * @param {string | RegExp} reason
+   */
+  async isRefused(name, values, reason) {
+    await this.enter(values);
+    await this.press(name, this.dialog);
+    await this.sees(reason, this.dialog.getByRole("alert"));
+  }
+
+  /**
+   * Exports the messages, and returns the file.
+   * @param {string} format
+   */
+  async exported(format) {
+    await this.press("Export");
+    const submitted = this.submit("Export", { "File format": format });
+    const [download] = await Promise.all([this.page.waitForEvent("download"), submitted]);
+    return readFile(await download.path(), "utf8");
   }
 
   /**

@@ -47,3 +47,20 @@ export function suite(name, { options = [], login, prepare }, declare) {
     });
   });
 }
+
+/** Three brokers that require a login and enforce ACLs. */
+export const SECURED_CLUSTER = {
+  options: [
+    ...["--brokers=3", "--user", "admin:root", "--set", "super.users=User:admin"],
+    ...["--set", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"],
+  ],
+  login: { username: "admin", password: "root" },
+};
+
+/**
+ * @param {number} count
+ * @param {string} [value]
+ */
+export function records(count, value = "x") {
+  return Array.from({ length: count }, () => ({ value }));
+}

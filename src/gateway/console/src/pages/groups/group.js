@@ -1,7 +1,9 @@
 /** @import { Group, PartitionLag } from "../../api/groups.js" */
+/** @import { Page } from "../../api/http.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { deleteGroup, deleteOffsets, getGroup, groupReset } from "../../api/groups.js";
+import { hasStatus, may } from "../../api/http.js";
 import { h } from "../../lib/dom.js";
 import { integer, UNKNOWN } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
@@ -20,6 +22,23 @@ import {
 import { openReset } from "./reset.js";
 
 /**
+ * The broker deletes a group with its last offsets.
+ * @type {Group}
+ */
+const DELETED = {
+  type: UNKNOWN,
+  state: "Dead",
+  assignor: "",
+  lag: null,
+  authorized_operations: [],
+  member_count: 0,
+  members: [],
+  topics: [],
+  total: 0,
+  partitions: [],
+};
+
+/**
  * @param {string} id
  * @param {Visit} visit
  */
@@ -28,9 +47,10 @@ export function groupPage(id, { path, signal }) {
     removeOffsets(id, live.value, live.refresh),
   );
   const { live, element: offsets } = offsetTable(id, forget, signal);
-  const actions = live.render(() => [
-    button("Delete", () => remove(id), { kind: "danger" }),
-    button("Reset offsets", () => openReset(groupReset(id), live.value, live.refresh)),
+  const actions = live.render((group) => [
+    may(group, "DELETE") && button("Delete", () => remove(id), { kind: "danger" }),
+    may(group, "READ") &&
+      button("Reset offsets", () => openReset(groupReset(id), live.value, live.refresh)),
   ]);
   const content = () => [
     live.render(summary),
@@ -74,13 +94,25 @@ function offsetTable(id, tools, signal) {
     numberColumn("End offset", (it) => it.end_offset, { optional: true }),
     numberColumn("Lag", (it) => it.lag),
   ];
-  return pagedTable(signal, (page, signal) => getGroup(id, page, signal), 2000, {
+  let hasExisted = false;
+  /** @type {(page: Page, signal: AbortSignal) => Promise<Group>} */
+  const load = async (page, signal) => {
+    try {
+      const group = await getGroup(id, page, signal);
+      hasExisted = true;
+      return group;
+    } catch (error) {
+      if (hasExisted && hasStatus(error, 404)) return DELETED;
+      throw error;
+    }
+  };
+  return pagedTable(signal, load, 2000, {
     label: "Offsets",
     columns,
-    rows: (/** @type {Group} */ { members, topics, partitions }) => {
-      clients = new Map(members.map((it) => [it.member_id, it.client_id]));
-      tools.hidden = topics.length === 0;
-      return partitions;
+    rows: (/** @type {Group} */ group) => {
+      clients = new Map(group.members.map((it) => [it.member_id, it.client_id]));
+      tools.hidden = group.topics.length === 0 || !may(group, "DELETE");
+      return group.partitions;
     },
     key: partitionKey,
     sorts: { Topic: "name", Lag: "lag" },

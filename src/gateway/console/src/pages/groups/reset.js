@@ -3,12 +3,12 @@
 /** @import { PartitionReset, ResetOffsets } from "../../api/groups.js" */
 /** @import { Column } from "../../ui/table.js" */
 /** @import { Consumed } from "./parts.js" */
+import { applyReset } from "../../api/groups.js";
 import { h } from "../../lib/dom.js";
 import { count, integer } from "../../lib/format.js";
-import { openForm } from "../../ui/dialog.js";
 import { field, input, integerInput, row, select, shownFor, timeInput } from "../../ui/form.js";
-import { muted, notice } from "../../ui/parts.js";
-import { preview } from "../../ui/preview.js";
+import { muted } from "../../ui/parts.js";
+import { openPreviewed } from "../../ui/preview.js";
 import { numberColumn, Table } from "../../ui/table.js";
 import { partitionKey, topicChoice } from "./parts.js";
 
@@ -49,14 +49,13 @@ export function openReset(reset, group, done) {
     if (to.value === "offset") return BigInt(offset.value);
     return to.value === "shift" ? BigInt(shift.value) : undefined;
   };
-  /** @param {boolean} isDryRun */
-  const send = (isDryRun) => {
+  const dryRun = () => {
     const chosen = partitions.value ? partitions.value.split(",").map(Number) : undefined;
     const scope = topic.value ? [{ topic: topic.value, partitions: chosen }] : undefined;
-    return reset({ to: to.value, value: value(), topics: scope, dry_run: isDryRun });
+    return reset({ to: to.value, value: value(), topics: scope, dry_run: true });
   };
 
-  const dialog = openForm({
+  const form = {
     title: "Reset offsets",
     content: [
       row(
@@ -70,25 +69,28 @@ export function openReset(reset, group, done) {
     submit: "Reset",
     danger: true,
     wide: true,
-    async action() {
-      const { partitions, omitted_partitions: omitted = 0 } = await send(false);
-      return `Reset ${count(partitions.length + omitted, "partition")}`;
-    },
     done,
-  });
-  preview(dialog, async () => {
+  };
+  openPreviewed(form, async () => {
     const options = { label: "Preview", columns: COLUMNS, key: partitionKey, pageRows: 8 };
     const table = new Table({ ...options, empty: h("p", { class: "empty" }, "Nothing to reset.") });
-    const { partitions, omitted_partitions: omitted } = await send(true);
-    const more = `The reset also covers ${count(omitted ?? 0, "partition")} after these.`;
-    return [table.setRows(partitions).element, Boolean(omitted) && notice("info", more)];
+    const { partitions } = await dryRun();
+    return {
+      content: table.setRows(partitions).element,
+      async action() {
+        await applyReset(reset, partitions);
+        return `Reset ${count(partitions.length, "partition")}`;
+      },
+    };
   });
 }
 
 /** @param {PartitionReset} reset */
-function effectOf({ committed_offset, new_offset }) {
+function effectOf({ committed_offset, start_offset, new_offset }) {
   if (committed_offset === null) return muted("First offset");
-  const change = BigInt(new_offset) - BigInt(committed_offset);
+  // Deleted records are not skipped.
+  const isDeleted = committed_offset < start_offset;
+  const change = BigInt(new_offset) - BigInt(isDeleted ? start_offset : committed_offset);
   if (change === 0n) return muted("None");
   return change > 0n ? `Skips ${integer(change)}` : `Repeats ${integer(-change)}`;
 }

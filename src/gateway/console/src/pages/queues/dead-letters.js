@@ -1,16 +1,21 @@
 /** @import { DeadLetter, Queue, Redrive } from "../../api/queues.js" */
 /** @import { Tone } from "../../ui/parts.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { alterQueue, listDeadLetters, purge, redrive } from "../../api/queues.js";
+import {
+  configureQueue,
+  DEAD_LETTER_TOPIC,
+  listDeadLetters,
+  planPurge,
+  planRedrive,
+} from "../../api/queues.js";
 import { PREVIEW } from "../../api/records.js";
-import { createTopic, findTopic } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
-import { count, dateTime, words } from "../../lib/format.js";
+import { count, dateTime, visible, words } from "../../lib/format.js";
 import { navigate } from "../../lib/location.js";
 import { openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, select } from "../../ui/form.js";
-import { badge, button, empty, notice } from "../../ui/parts.js";
-import { preview } from "../../ui/preview.js";
+import { badge, button, empty, facts, notice } from "../../ui/parts.js";
+import { openPreviewed } from "../../ui/preview.js";
 import { KEY_AND_VALUE, recordDetails, recordKey, recordLink } from "../../ui/record.js";
 import { Scan } from "../../ui/scan.js";
 import { actionColumn } from "../../ui/table.js";
@@ -23,11 +28,16 @@ const TONES = { pending: "warning", redriven: "good", lost: "danger" };
 const COLUMNS = [
   { title: "Time", cell: (it) => dateTime(it.timestamp), class: "time optional" },
   { title: "Source", cell: (it) => recordLink(it.source), class: "time optional" },
-  { title: "Cause", cell: (it) => words(it.cause), class: "time optional" },
+  { title: "Cause", cell: causeOf, class: "payload short optional" },
   { title: "Deliveries", cell: (it) => it.delivery_count, class: "number optional" },
   { title: "State", cell: (it) => badge(words(it.state), TONES[it.state]) },
   ...KEY_AND_VALUE,
 ];
+
+/** @param {DeadLetter} letter */
+function causeOf({ cause, reason }) {
+  return [words(cause), reason && h("div", { class: "muted" }, visible(reason))];
+}
 
 /**
  * @param {Queue} queue
@@ -36,13 +46,17 @@ const COLUMNS = [
 export function deadLetters({ group, dead_letter_topic: topic }, signal) {
   if (!topic) return disabled(group);
   const cause = select({ "": "Any", rejected: "Rejected", "delivery-limit": "Delivery limit" });
-  const contains = input({ type: "search", "data-filter": true });
+  const contains = input({
+    type: "search",
+    placeholder: "In the value or reason",
+    "data-filter": true,
+  });
   /** The filter of the list that is shown, which "Redrive all" must match. @type {Redrive["filter"]} */
   let filter = {};
 
   /** @param {DeadLetter} letter */
   const redriveOne = ({ partition, offset }) =>
-    openRedrive(group, { dead_letter: { partition, offset } }, scan.restart);
+    openRedrive(group, topic, { dead_letter: { partition, offset } }, scan.restart);
   /** @type {Scan<DeadLetter>} */
   const scan = new Scan(
     {
@@ -53,14 +67,18 @@ export function deadLetters({ group, dead_letter_topic: topic }, signal) {
         actionColumn((it) => it.state === "pending" && button("Redrive", () => redriveOne(it))),
       ],
       key: recordKey,
-      details: (letter) => recordDetails(topic, letter, signal),
+      details: (letter) => [
+        letter.reason && facts({ Reason: visible(letter.reason) }),
+        recordDetails(topic, letter, signal),
+      ],
+      intervalMs: 2000,
       empty: empty(
         "No dead letters",
         "A record lands here when a worker rejects it or it reaches the delivery limit.",
       ),
       async step(position, signal) {
-        const { cause, contains } = filter;
-        const query = { cause, contains, ...position, ...PREVIEW };
+        const { cause, text } = filter;
+        const query = { dlq: topic, cause, text, ...position, ...PREVIEW };
         const page = await listDeadLetters(group, query, signal);
         return { rows: page.dead_letters, cursor: page.cursor };
       },
@@ -71,15 +89,17 @@ export function deadLetters({ group, dead_letter_topic: topic }, signal) {
   /** @param {Event} event */
   const onsubmit = (event) => {
     event.preventDefault();
-    filter = { cause: cause.value || undefined, contains: contains.value || undefined };
+    filter = { cause: cause.value || undefined, text: contains.value || undefined };
     scan.restart();
   };
   cause.addEventListener("change", onsubmit);
   const actions = h(
     "div",
     { class: "actions" },
-    button("Purge", () => openPurge(group, scan.restart), { kind: "danger" }),
-    button("Redrive all", () => openRedrive(group, filter, scan.restart), { kind: "primary" }),
+    button("Purge", () => openPurge(group, topic, scan.restart), { kind: "danger" }),
+    button("Redrive all", () => openRedrive(group, topic, filter, scan.restart), {
+      kind: "primary",
+    }),
   );
   const fields = [field("Cause", cause), field("Contains", contains), h("button", {}, "Search")];
   return [h("form", { class: "toolbar", onsubmit }, fields, actions), scan.element];
@@ -87,57 +107,58 @@ export function deadLetters({ group, dead_letter_topic: topic }, signal) {
 
 /**
  * @param {string} group
+ * @param {string} dlq
  * @param {Redrive["filter"]} filter
  * @param {() => unknown} done
  */
-function openRedrive(group, filter, done) {
+function openRedrive(group, dlq, filter, done) {
   const hint = "Every group on that topic sees the records again.";
   const to = topicField("Target topic", { placeholder: "The topic that each came from" }, hint);
   const skipLost = checkbox("Skip those whose record has been deleted");
-  const options = () => ({
-    filter,
-    to: to.control.value || undefined,
-    skip_lost: skipLost.control.checked,
-  });
-  const dialog = openForm({
-    title: "Redrive dead letters",
-    content: [to.element, !filter.dead_letter && skipLost.element],
-    submit: "Redrive",
-    action: async (signal) => `Redrove ${count(await redrive(group, options(), signal), "record")}`,
-    done,
-  });
-  preview(dialog, async (signal) => {
-    const total = await redrive(group, { ...options(), dry_run: true }, signal);
-    return notice("info", `This produces ${count(total, "record")} again.`);
+  const content = [to.element, !filter.dead_letter && skipLost.element];
+  const form = { title: "Redrive dead letters", content, submit: "Redrive", done };
+  openPreviewed(form, async (signal) => {
+    const { checked: skip_lost } = skipLost.control;
+    const options = { dlq, filter, to: to.control.value || undefined, skip_lost };
+    const plan = await planRedrive(group, options, signal);
+    const lost = `${count(plan.lost, "dead letter")} whose record has been deleted`;
+    if (plan.lost > 0 && !skip_lost) throw new Error(`The redrive would stop at ${lost}.`);
+    const skipped = plan.lost > 0 && ` It skips ${lost}.`;
+    /** @param {AbortSignal} signal */
+    const action = async (signal) => {
+      await plan.verify(signal);
+      return `Redrove ${count(await plan.apply(signal), "record")}`;
+    };
+    return {
+      content: notice("info", `This produces ${count(plan.count, "record")} again.`, skipped),
+      action: plan.count + plan.lost > 0 && action,
+    };
   });
 }
 
 /**
  * @param {string} group
+ * @param {string} dlq
  * @param {() => unknown} done
  */
-function openPurge(group, done) {
+function openPurge(group, dlq, done) {
   const onlyRedriven = checkbox("Stop at the first that has not been redriven", true);
-  const options = () => ({ only_redriven: onlyRedriven.control.checked });
-  const dialog = openForm({
-    title: "Purge dead letters",
-    content: [
-      h(
-        "p",
-        {},
-        "Deletes from the start of each partition, up to the first record of another group. The list's filter does not apply.",
-      ),
-      onlyRedriven.element,
-    ],
-    submit: "Purge",
-    danger: true,
-    action: async (signal) =>
-      `Deleted ${count(await purge(group, options(), signal), "dead letter")}`,
-    done,
-  });
-  preview(dialog, async (signal) => {
-    const total = await purge(group, { ...options(), dry_run: true }, signal);
-    return notice("warning", `This deletes ${count(total, "dead letter")} for good.`);
+  const scope =
+    "Deletes from the start of each partition, up to the first record of another group. The list's filter does not apply.";
+  const content = [h("p", {}, scope), onlyRedriven.element];
+  const form = { title: "Purge dead letters", content, submit: "Purge", danger: true, done };
+  openPreviewed(form, async (signal) => {
+    const options = { dlq, only_redriven: onlyRedriven.control.checked };
+    const plan = await planPurge(group, options, signal);
+    /** @param {AbortSignal} signal */
+    const action = async (signal) => {
+      await plan.verify(signal);
+      return `Deleted ${count(await plan.apply(signal), "dead letter")}`;
+    };
+    return {
+      content: notice("warning", `This deletes ${count(plan.count, "dead letter")} for good.`),
+      action: plan.count > 0 && action,
+    };
   });
 }
 
@@ -160,15 +181,10 @@ function openEnable(group) {
     title: "Turn on dead letters",
     content: topic.element,
     submit: "Turn on",
-    async action() {
+    async action(signal) {
       const name = topic.control.value;
-      if (!(await findTopic(name))) {
-        await createTopic(name, undefined, [["errors.deadletterqueue.group.enable", "true"]]);
-      }
-      await alterQueue(group, {
-        "errors.deadletterqueue.topic.name": name,
-        "errors.deadletterqueue.copy.record.enable": "true",
-      });
+      const copies = { "errors.deadletterqueue.copy.record.enable": "true" };
+      await configureQueue(group, { [DEAD_LETTER_TOPIC]: name, ...copies }, signal);
       return `Dead letters go to ${name}`;
     },
     done: () => navigate(location.hash),

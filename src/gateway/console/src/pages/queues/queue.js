@@ -1,12 +1,15 @@
 /** @import { Queue, QueuePartition } from "../../api/queues.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { deleteQueue, getQueue, queueConfigs, queueReset } from "../../api/queues.js";
+import { may } from "../../api/http.js";
+import { deleteQueue, getQueue, planPurge, queueConfigs, queueReset } from "../../api/queues.js";
+import { h } from "../../lib/dom.js";
 import { count, integer } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
-import { confirm } from "../../ui/dialog.js";
+import { checkbox } from "../../ui/form.js";
 import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
+import { openPreviewed } from "../../ui/preview.js";
 import { numberColumn, pagedTable } from "../../ui/table.js";
 import { lagChart, partialLagNotice, totalLag } from "../groups/lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "../groups/parts.js";
@@ -31,9 +34,9 @@ const COLUMNS = [
 export function queuePage(group, { path, signal }) {
   const { live, element: partitions } = partitionTable(group, signal);
   const reset = () => openReset(queueReset(group), live.value, live.refresh);
-  const actions = live.render(() => [
-    button("Delete", () => remove(group), { kind: "danger" }),
-    button("Reset offsets", reset),
+  const actions = live.render((queue) => [
+    may(queue, "DELETE") && button("Delete", () => remove(live.value ?? queue), { kind: "danger" }),
+    may(queue, "READ") && button("Reset offsets", reset),
   ]);
   /** @param {Queue} queue */
   const content = (queue) => {
@@ -95,17 +98,38 @@ function partitionTable(group, signal) {
   });
 }
 
-/** @param {string} group */
-function remove(group) {
-  confirm({
+/** @param {Queue} queue */
+function remove({ group, dead_letter_topic: dlq }) {
+  const purges = checkbox("Also delete its dead letters", true);
+  const effect = [
+    "This deletes ",
+    code(group),
+    " with its configs and what it has acknowledged. The topics stay. Stop its workers first.",
+  ];
+  const form = {
     title: "Delete queue",
-    content: [
-      "This deletes what ",
-      code(group),
-      " has acknowledged. The topics and dead letters stay. Stop its workers first.",
-    ],
+    content: [h("p", {}, effect), dlq && purges.element],
     submit: "Delete",
-    action: () => deleteQueue(group).then(() => `Deleted ${group}`),
+    danger: true,
     done: () => navigate(href(["queues"])),
+  };
+  openPreviewed(form, async (signal) => {
+    const letters =
+      dlq && purges.control.checked
+        ? await planPurge(group, { dlq, only_redriven: false }, signal)
+        : undefined;
+    const purged = letters?.count ? letters : undefined;
+    return {
+      content: [
+        purged && notice("warning", `This deletes ${count(purged.count, "dead letter")} for good.`),
+        letters?.isBlocked && notice("info", `Those behind other records in ${dlq} stay.`),
+      ],
+      async action(signal) {
+        await purged?.verify(signal);
+        await deleteQueue(group);
+        await purged?.apply(signal);
+        return `Deleted ${group}`;
+      },
+    };
   });
 }

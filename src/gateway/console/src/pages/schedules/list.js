@@ -2,7 +2,7 @@
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { listScheduleTopics } from "../../api/schedules.js";
-import { createTopic } from "../../api/topics.js";
+import { createTopic, requireTopic } from "../../api/topics.js";
 import { href, navigate } from "../../lib/location.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, input } from "../../ui/form.js";
@@ -50,6 +50,7 @@ function create() {
     content: [field("Name", name), target.element],
     submit: "Create",
     async action() {
+      await requireTopic(target.control.value);
       const configs = Object.entries({
         "highwater.delivery.mode": "schedule",
         "highwater.delivery.target.topic": target.control.value,

@@ -6,6 +6,7 @@
 /** @import { Column } from "../../ui/table.js" */
 import { PREVIEW } from "../../api/records.js";
 import { cancelSchedule, createSchedule, listSchedules } from "../../api/schedules.js";
+import { requireTopic } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
 import { dateTime, relative, UNKNOWN, words } from "../../lib/format.js";
 import { confirm, openForm } from "../../ui/dialog.js";
@@ -13,6 +14,7 @@ import {
   field,
   input,
   integerInput,
+  nameInput,
   pairs,
   row,
   select,
@@ -62,6 +64,7 @@ export function scheduleTopicPage(topic, { path, signal }) {
       noun: "record",
       columns: [...COLUMNS, cancelling],
       key: recordKey,
+      intervalMs: 2000,
       details: (schedule) => recordDetails(topic, schedule, signal),
       empty: empty(
         "Nothing is scheduled",
@@ -123,7 +126,7 @@ function create(topic, done) {
   const amount = integerInput({ required: true, value: 15 });
   const time = timeInput({ required: true });
   const target = topicField("Target", { placeholder: "The default target" });
-  const id = input({ placeholder: "None" });
+  const id = nameInput({ placeholder: "None" });
   const key = input({ placeholder: "None" });
   const value = textarea("");
   const headers = pairs("Header");
@@ -143,6 +146,7 @@ function create(topic, done) {
     submit: "Schedule",
     wide: true,
     async action() {
+      await requireTopic(target.control.value);
       const due = await createSchedule(topic, {
         ...(when.value === "after"
           ? { after: Number(amount.value) * Number(unit.value) }

@@ -1,8 +1,8 @@
 // The dialogs that register a schema and change the registry's settings.
 
-/** @import { Schema, Version } from "../../api/schemas.js" */
-import { messageOf } from "../../api/http.js";
-import { checkCompatibility, register, setSetting } from "../../api/schemas.js";
+/** @import { Schema, Setting, Version } from "../../api/schemas.js" */
+import { hasStatus, messageOf } from "../../api/http.js";
+import { findSubject, register, setSettings } from "../../api/schemas.js";
 import { fill, h } from "../../lib/dom.js";
 import { words } from "../../lib/format.js";
 import { indent, isJson } from "../../lib/json.js";
@@ -10,6 +10,7 @@ import { href, navigate } from "../../lib/location.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, input, pairs, row, select, textarea } from "../../ui/form.js";
 import { button, notice } from "../../ui/parts.js";
+import { incompatibilities, scaleWarnings } from "./verdict.js";
 
 /** @type {Record<string, string>} */
 const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
@@ -55,26 +56,53 @@ export function openRegister(base) {
     schemaType: format.value,
     references: references.values().map(parseReference),
   });
-  const { form, submitter } = openForm({
+  const cautions = h("div", { class: "contents" });
+  const { form, problem, submitter } = openForm({
     title: base ? "Register a new version" : "Register schema",
     content: [
       row(field("Subject", subject), field("Format", format)),
       field("Schema", text),
       references.element,
+      cautions,
       verdict,
     ],
     submit: "Register",
     wide: true,
-    action: async () => `Registered with id ${(await register(subject.value, schema())).id}`,
+    action(signal) {
+      fill(verdict);
+      return registerNew(subject.value, schema(), signal);
+    },
     done: () => navigate(href(["schemas", subject.value])),
   });
   const check = async () => {
     if (!form.reportValidity()) return;
+    fill(problem);
     fill(verdict, await compatibility(subject.value, schema));
     verdict.firstElementChild?.scrollIntoView({ block: "nearest" });
   };
-  form.addEventListener("input", () => fill(verdict));
+  form.addEventListener("input", () => {
+    fill(verdict);
+    fill(cautions, base && scaleWarnings(base.schema, text.value));
+  });
   if (base) submitter.before(button("Check compatibility", check));
+}
+
+/**
+ * The registry also reports success for a schema that the subject has, and adds no version.
+ * @param {string} subject
+ * @param {Schema} schema
+ * @param {AbortSignal} signal
+ */
+async function registerNew(subject, schema, signal) {
+  const latest = (await findSubject(subject, signal))?.version ?? 0;
+  const { id, version } = await register(subject, schema).catch(async (error) => {
+    const reasons = hasStatus(error, 409) && (await incompatibilities(subject, schema));
+    throw reasons ? new Error(["The schema is not compatible.", ...reasons].join(" ")) : error;
+  });
+  if (version <= latest) {
+    throw new Error(`This schema is already version ${version}. The latest is still ${latest}.`);
+  }
+  return `Registered version ${version}, with id ${id}`;
 }
 
 /**
@@ -83,8 +111,8 @@ export function openRegister(base) {
  */
 async function compatibility(subject, schema) {
   try {
-    const { is_compatible, messages = [] } = await checkCompatibility(subject, schema());
-    if (is_compatible) return notice("good", "The schema is compatible.");
+    const messages = await incompatibilities(subject, schema());
+    if (!messages) return notice("good", "The schema is compatible.");
     const reasons = h(
       "ul",
       {},
@@ -120,11 +148,11 @@ export function openSettings(subject, current, done) {
     content: row(settings.map(({ name, control }) => field(words(name), control))),
     submit: "Save",
     async action() {
+      /** @type {Setting[]} */
+      const chosen = settings.map(({ name, control }) => [name, control.value]);
+      const changed = chosen.filter(([name, value]) => value !== current[name]);
       // A read-only subject refuses a new level, so the mode changes first only to allow writes.
-      const ordered = current.mode === "READONLY" ? settings.toReversed() : settings;
-      for (const { name, control } of ordered) {
-        if (control.value !== current[name]) await setSetting(subject, name, control.value);
-      }
+      await setSettings(subject, current.mode === "READONLY" ? changed.toReversed() : changed);
       return "Saved the settings";
     },
     done,

@@ -31,8 +31,11 @@ const COLUMNS = [
 export function schemasPage({ query, signal }) {
   const id = query.get("id");
   if (id) return schemaById(id, query.get("subject"), signal);
-  const settings = new Live(signal, (signal) => getSettings(undefined, signal));
-  const { live, element } = pagedTable(signal, listSubjects, SLOW_INTERVAL_MS, {
+  const settings = new Live(signal, (signal) => getSettings(undefined, signal), SLOW_INTERVAL_MS);
+  const topic = query.get("topic") ?? undefined;
+  /** @type {typeof listSubjects} */
+  const load = (page, signal) => listSubjects({ ...page, topic }, signal);
+  const { live, element } = pagedTable(signal, load, SLOW_INTERVAL_MS, {
     label: "Subjects",
     columns: COLUMNS,
     rows: (page) => page.subjects,
@@ -56,6 +59,7 @@ export function schemasPage({ query, signal }) {
   ];
   return [
     header("Schemas", { about, actions }),
+    topic && notice("info", "These are the subjects of ", link("topics", topic), "."),
     live.whenLoaded(() => [element, deletedSubjects(signal)]),
   ];
 }

@@ -1,12 +1,11 @@
 /** @import { Version } from "../../api/schemas.js" */
 /** @import { Visit } from "../../lib/location.js" */
-import { bestMatches } from "../../api/http.js";
 import {
   deleteSubject,
   deleteVersion,
+  findSubject,
   getSettings,
   getVersion,
-  listSubjects,
   listVersions,
 } from "../../api/schemas.js";
 import { h } from "../../lib/dom.js";
@@ -17,7 +16,7 @@ import { copyButton, diffBlock, jsonBlock, textBlock } from "../../ui/code.js";
 import { confirm } from "../../ui/dialog.js";
 import { keepFocus } from "../../ui/focus.js";
 import { select } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
+import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { button, code, header, link, notice, section, stats } from "../../ui/parts.js";
 import { contractText, metadataSection, ruleSection } from "./contract.js";
 import { formatOf, openRegister, openSettings, readable } from "./dialogs.js";
@@ -33,10 +32,10 @@ const SOFT_DELETION = " Its schemas stay readable by id, so existing records can
  */
 export function subjectPage(name, { query, signal }) {
   const live = new Live(signal, (signal) => load(name, query, signal));
-  const settings = new Live(signal, (signal) => getSettings(name, signal));
+  const settings = new Live(signal, (signal) => getSettings(name, signal), SLOW_INTERVAL_MS);
   const configure = () => settings.value && openSettings(name, settings.value, settings.refresh);
-  const actions = live.render(({ shown }) => [
-    shown.subject === name && button("Delete", () => remove(name), { kind: "danger" }),
+  const actions = live.render(({ shown, versions }) => [
+    shown.subject === name && button("Delete", () => remove(name, versions), { kind: "danger" }),
     button("Settings", configure),
     button("New version", () => openRegister(shown), { kind: "primary", icon: "plus" }),
   ]);
@@ -70,11 +69,8 @@ export function subjectPage(name, { query, signal }) {
  * @param {AbortSignal} signal
  */
 function topicLink(subject, signal) {
-  const live = new Live(signal, (signal) => listSubjects(bestMatches(subject, 10), signal));
-  return live.render(({ subjects }) => {
-    const topic = subjects.find((it) => it.subject === subject)?.topic;
-    return topic ? [" · topic ", link("topics", topic)] : undefined;
-  });
+  const live = new Live(signal, (signal) => findSubject(subject, signal));
+  return live.render((found) => found?.topic && [" · topic ", link("topics", found.topic)]);
 }
 
 /**
@@ -148,13 +144,25 @@ function references({ subject: referrer, references = [] }) {
   return lines.length > 0 && section("References", h("dl", { class: "facts" }, lines));
 }
 
-/** @param {string} name */
-function remove(name) {
+/**
+ * @param {string} name
+ * @param {number[]} versions those that the page shows
+ */
+function remove(name, versions) {
   confirm({
     title: "Delete subject",
     content: ["This deletes every version of ", code(name), ".", SOFT_DELETION],
     submit: "Delete",
-    action: () => deleteSubject(name).then(() => `Deleted ${name}`),
+    async action(signal) {
+      const added = (await listVersions(name, signal)).find((it) => !versions.includes(it));
+      if (added) {
+        throw new Error(
+          `Version ${added} is new, so nothing was deleted. Reload the page to see it.`,
+        );
+      }
+      await deleteSubject(name);
+      return `Deleted ${name}`;
+    },
     done: () => navigate(href(["schemas"])),
   });
 }

@@ -1,12 +1,13 @@
 /** @import { Acl } from "../../api/security.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { createAcl, deleteAcl, listAcls } from "../../api/security.js";
+import { createAcls, deleteAcl, listAcls } from "../../api/security.js";
 import { fill, h } from "../../lib/dom.js";
 import { count, words } from "../../lib/format.js";
+import { currentLocation, href } from "../../lib/location.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, row, select, shownFor } from "../../ui/form.js";
 import { SLOW_INTERVAL_MS } from "../../ui/live.js";
-import { badge, button, code, empty, muted } from "../../ui/parts.js";
+import { badge, button, code, empty, muted, notice } from "../../ui/parts.js";
 import { actionColumn, pagedTable, textColumn } from "../../ui/table.js";
 import { broker } from "../overview/status.js";
 
@@ -53,7 +54,12 @@ function aclTable(signal) {
   const refresh = () => live.refresh();
   /** @type {Column<Acl>} */
   const deletion = actionColumn((acl) => button("Delete", () => remove(acl, refresh)));
-  const { live, element } = pagedTable(signal, listAcls, SLOW_INTERVAL_MS, {
+  const principal = currentLocation().query.get("principal");
+  const all = h("a", { href: href(["security", "acls"]) }, "Show all");
+  const scope = ["These name ", code(principal), ". Those for User:* apply too. ", all];
+  /** @type {typeof listAcls} */
+  const load = (page, signal) => listAcls({ ...page, principal }, signal);
+  const { live, element } = pagedTable(signal, load, SLOW_INTERVAL_MS, {
     label: "ACLs",
     columns: [...COLUMNS, deletion],
     rows: (page) => page.acls,
@@ -69,10 +75,12 @@ function aclTable(signal) {
     tools: button("Create ACLs", () => create(refresh), { kind: "primary", icon: "plus" }),
     empty: empty(
       "No ACLs",
-      "Only super users have access, unless allow.everyone.if.no.acl.found is set.",
+      principal
+        ? "No ACL names this principal."
+        : "Only super users have access, unless allow.everyone.if.no.acl.found is set.",
     ),
   });
-  return live.whenLoaded(() => element);
+  return live.whenLoaded(() => [principal && notice("info", scope), element]);
 }
 
 /** @param {Acl} acl */
@@ -111,9 +119,8 @@ function create(done) {
           ? { pattern_type: "LITERAL", resource_name: "kafka-cluster" }
           : { pattern_type: pattern.value, resource_name: name.value };
       const common = { principal: principal.value, permission: permission.value, host: host.value };
-      for (const operation of chosen) {
-        await createAcl({ ...common, ...resource, resource_type: type.value, operation });
-      }
+      const acl = { ...common, ...resource, resource_type: type.value };
+      await createAcls(chosen.map((operation) => ({ ...acl, operation })));
       return `Created ${count(chosen.length, "ACL")}`;
     },
     done,

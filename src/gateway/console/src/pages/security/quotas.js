@@ -5,7 +5,7 @@ import { h } from "../../lib/dom.js";
 import { bytesPerSecond, integer, UNKNOWN } from "../../lib/format.js";
 import { configValue, editable, quantityOf } from "../../ui/amounts.js";
 import { confirm, openForm } from "../../ui/dialog.js";
-import { field, input, row, select, shownFor } from "../../ui/form.js";
+import { field, input, nameInput, row, select, shownFor } from "../../ui/form.js";
 import { SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { button, empty } from "../../ui/parts.js";
 import { actionColumn, numberColumn, pagedTable, textColumn } from "../../ui/table.js";
@@ -22,13 +22,13 @@ const LIMITS = [
   {
     key: "producer_byte_rate",
     title: "Produce",
-    unit: "A second, such as 10 MiB",
+    unit: "Such as 10 MiB/s",
     format: bytesPerSecond,
   },
   {
     key: "consumer_byte_rate",
     title: "Fetch",
-    unit: "A second, such as 10 MiB",
+    unit: "Such as 10 MiB/s",
     format: bytesPerSecond,
   },
   {
@@ -108,7 +108,7 @@ function entityOf({ entity }) {
 function edit(quota, done) {
   const kind = select(KINDS, Object.keys(quota?.entity ?? {}).includes("ip") ? "ip" : "user");
   const names = Object.entries(ENTITIES).map(([type, label]) => {
-    const control = input({ placeholder: "Empty for the default" });
+    const control = nameInput({ placeholder: "Empty for the default" });
     const kinds = Object.keys(KINDS).filter((it) => it.split(" ").includes(type));
     return { type, control, element: shownFor(kind, kinds, field(label, control)) };
   });
@@ -140,9 +140,11 @@ function edit(quota, done) {
       const entity = names
         .filter((it) => !it.element.disabled)
         .map((it) => [it.type, it.control.value || null]);
-      // A new quota leaves the other limits of its entity alone.
-      const changed = limits.filter((it) => !it.element.disabled && (quota || it.control.value));
-      if (changed.length === 0) throw new Error("Enter at least one limit.");
+      // The other limits are left alone, because someone may have changed them meanwhile.
+      const changed = limits.filter(
+        ({ element, control }) => !element.disabled && control.value !== control.defaultValue,
+      );
+      if (changed.length === 0 && !quota) throw new Error("Enter at least one limit.");
       const values = changed.map(({ key, control }) => [
         key,
         control.value ? Number(configValue(key, control.value)) : null,

@@ -36,7 +36,7 @@ export function users(signal) {
     {
       title: "Rights",
       cell: ({ name }) =>
-        h("a", { href: href(["security", "acls"], { filter: `User:${name}` }) }, "ACLs"),
+        h("a", { href: href(["security", "acls"], { principal: `User:${name}` }) }, "ACLs"),
       class: "optional",
     },
     actionColumn(({ name }) => [

@@ -3,7 +3,7 @@
 /** @import { StoredRecord } from "../../api/records.js" */
 import { contentOf } from "../../api/records.js";
 import { fill, h, uniqueId } from "../../lib/dom.js";
-import { leaves } from "../../lib/fields.js";
+import { leaves, pathOf } from "../../lib/fields.js";
 import { isJson } from "../../lib/json.js";
 import { input, select, shownFor } from "../../ui/form.js";
 import { button, iconButton } from "../../ui/parts.js";
@@ -34,14 +34,17 @@ export class Conditions {
   }
 
   get #values() {
-    return [...this.#rows].map((read) => read()).filter(({ path }) => path !== "");
+    const all = [...this.#rows].map((read) => read());
+    return all.filter(({ path, value }) => path !== "" || value !== "");
   }
 
   get paths() {
     return [...new Set(this.#values.map(({ path }) => path))];
   }
 
+  /** Throws if a condition is incomplete. */
   toString() {
+    this.#values.forEach(checkCondition);
     return this.#values.map(formatCondition).join(" and ");
   }
 
@@ -83,7 +86,7 @@ export class Conditions {
       "aria-label": "Compared with",
     });
     const read = () => ({
-      path: path.value.trim(),
+      path: pathOf(path.value.trim()),
       operator: operator.value,
       value: value.value.trim(),
     });
@@ -121,6 +124,18 @@ export function fieldsOf({ key, value }) {
 }
 
 /** @param {Condition} condition */
+function checkCondition({ path, operator, value }) {
+  if (path === "") throw new Error(`The comparison with ${value} needs a field.`);
+  if (operator === "exists") return;
+  if (value === "") throw new Error(`${path} needs a value to compare with. Empty text is "".`);
+  // In the quotes that it would get, `1 000` would be compared as text.
+  const isAmount = /^[^\p{L}"].*\s/u.test(value) && !/^\d{4}-\d\d-\d\d/.test(value);
+  if (/^[<>]/.test(operator) && isAmount) {
+    throw new Error(`${path}: ${value} is no number or timestamp; put text in double quotes.`);
+  }
+}
+
+/** @param {Condition} condition */
 export function formatCondition({ path, operator, value }) {
   if (operator === "exists") return `${path} exists`;
   return `${path} ${operator} ${needsQuotes(value) ? JSON.stringify(value) : value}`;
@@ -146,6 +161,8 @@ function parse(where) {
   }
   return matches.map(([, path = "", operator = "exists", value = ""]) => {
     const text = value.startsWith('"') && isJson(value) ? JSON.parse(value) : value;
-    return { path, operator, value: needsQuotes(text) && text === text.trim() ? text : value };
+    const isBare =
+      text !== "" && text === text.trim() && needsQuotes(text) && !/^[<>]/.test(operator);
+    return { path, operator, value: isBare ? text : value };
   });
 }

@@ -1,8 +1,8 @@
-// The dialog that saves all results of a search.
+// The dialog that saves all results of a search, or the messages of a tail.
 
 /** @import { Payload, StoredRecord } from "../../api/records.js" */
 /** @import { Parameters } from "../../lib/location.js" */
-import { contentOf, payloadJson, search, textOf } from "../../api/records.js";
+import { contentOf, getRecord, isPreview, payloadJson, search, textOf } from "../../api/records.js";
 import { textToBase64 } from "../../lib/bytes.js";
 import { BYTE_ORDER_MARK, csvLine } from "../../lib/csv.js";
 import { fill, h } from "../../lib/dom.js";
@@ -23,12 +23,15 @@ const FILES = { csv: "CSV, for a spreadsheet", jsonl: "JSON Lines, which can be 
 
 /**
  * @param {string} topic
- * @param {Parameters} query of the search that is shown
+ * @param {Parameters} query of the search or tail that is shown
+ * @param {StoredRecord[]} [tailed] the rows of the tail, the oldest first
  */
-export function openExport(topic, query) {
+export function openExport(topic, query, tailed) {
   const format = select(FILES);
   const progress = h("p", { class: "muted", role: "status" });
-  const hint = `All matches of the search, up to ${integer(RECORDS_MAX)}.`;
+  const hint = tailed
+    ? `The ${count(tailed.length, "message")} that the tail shows.`
+    : `All matches of the search, up to ${integer(RECORDS_MAX)}.`;
   openForm({
     title: "Export messages",
     content: [field("File format", format, hint), progress],
@@ -36,7 +39,9 @@ export function openExport(topic, query) {
     async action(closed) {
       const report = (/** @type {number} */ found) =>
         fill(progress, `${count(found, "message")} so far`);
-      const { records, skipped } = await collect(topic, query, closed, report);
+      const { records, skipped } = tailed
+        ? await complete(topic, query, tailed)
+        : await collect(topic, query, closed, report);
       // A compacted topic gets the same values only from the same order.
       if (format.value === "jsonl" && query.order === "newest") records.reverse();
       const lines =
@@ -56,6 +61,20 @@ export function openExport(topic, query) {
         .join("; ");
     },
   });
+}
+
+/**
+ * Loads what the rows have left out.
+ * @param {string} topic
+ * @param {Parameters} query
+ * @param {StoredRecord[]} rows
+ */
+async function complete(topic, { key_format, value_format }, rows) {
+  const records = [];
+  for (const row of rows) {
+    records.push(isPreview(row) ? await getRecord(topic, row, { key_format, value_format }) : row);
+  }
+  return { records, skipped: 0 };
 }
 
 /**

@@ -97,8 +97,13 @@ function nameOf({ name, is_internal, kind }) {
 }
 
 /** @param {TopicSummary} topic */
-export function retentionOf({ cleanup_policy, retention_ms }) {
-  return retention_ms === -1 || cleanup_policy === "compact" ? "Unlimited" : duration(retention_ms);
+export function retentionOf({ cleanup_policy, retention_ms: time, retention_bytes: size }) {
+  if (cleanup_policy === null) return UNKNOWN;
+  const limits = [
+    time !== -1 && duration(time),
+    (size ?? -1) >= 0 && `${bytes(size)} per partition`,
+  ];
+  return (cleanup_policy.includes("delete") && limits.filter(Boolean).join(" or ")) || "Unlimited";
 }
 
 function create() {

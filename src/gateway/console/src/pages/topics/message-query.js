@@ -3,6 +3,7 @@
 /** @import { Topic } from "../../api/topics.js" */
 /** @import { Parameters } from "../../lib/location.js" */
 import { PREVIEW, SERIALIZERS } from "../../api/records.js";
+import { h } from "../../lib/dom.js";
 import { dateTime } from "../../lib/format.js";
 import { remember } from "../../lib/location.js";
 import { field, input, integerInput, select, shownFor, timeInput } from "../../ui/form.js";
@@ -45,17 +46,17 @@ export function messageQuery(topic, address) {
   /** @type {[string, string][]} */
   const partitions = topic.partitions.map((it) => [`${it.partition}`, `${it.partition}`]);
   const controls = {
-    start: select(STARTS, query.get("start")),
+    start: linkedChoice(STARTS, query.get("start")),
     offset: integerInput({ required: true, value: query.get("offset"), size: 10 }),
     time: timeInput({ required: true, value: localTime(query.get("time")) }),
-    period: select(PERIODS, query.get("period")),
-    partition: select([["", "All"], ...partitions], query.get("partition")),
-    in: select(FIELDS, query.get("in")),
+    period: linkedChoice(PERIODS, query.get("period")),
+    partition: linkedChoice([["", "All"], ...partitions], query.get("partition")),
+    in: linkedChoice(FIELDS, query.get("in")),
     find: input({ type: "search", value: query.get("find"), "data-filter": true }),
     equals: input({ value: query.get("equals"), placeholder: "Any value", size: 12 }),
-    key_format: select(FORMATS, query.get("key_format")),
-    value_format: select(FORMATS, query.get("value_format")),
-    isolation: select(ISOLATIONS, query.get("isolation")),
+    key_format: linkedChoice(FORMATS, query.get("key_format")),
+    value_format: linkedChoice(FORMATS, query.get("value_format")),
+    isolation: linkedChoice(ISOLATIONS, query.get("isolation")),
   };
   const hint = () =>
     controls.find.setAttribute("placeholder", PLACEHOLDERS[controls.in.value] ?? "");
@@ -80,20 +81,44 @@ export function messageQuery(topic, address) {
     shownFor(controls.in, ["header"], field("Equals", controls.equals)),
   ];
 
-  /** Stores the values in the address, and returns them as parameters of the API. */
+  /** Stores the values in the address, and returns them as parameters of the API, or throws. */
   const submit = () => {
+    Object.values(controls).forEach(checkControl);
     const values = Object.entries(controls).map(([name, control]) => {
       const isDefault = control instanceof HTMLSelectElement && control.selectedIndex === 0;
       return [name, isDefault || control.matches(":disabled") ? "" : control.value];
     });
     /** @type {Record<string, string>} */
     const chosen = { ...Object.fromEntries(values), where: `${conditions}`, format: "" };
+    if (chosen.equals && !chosen.find) throw new Error("Equals needs the name of a header.");
     // The link may be opened in another time zone.
     remember({ ...chosen, time: chosen.time && new Date(chosen.time).toJSON() });
     const isFiltered = Boolean(chosen.find || chosen.where || chosen.period);
     return { start: startOf(chosen), filter: filterOf(chosen), isFiltered };
   };
   return { scope, filter, conditions, submit };
+}
+
+/**
+ * Keeps a value of a link that is none of the choices, because the default would select more.
+ * @param {Record<string, string> | [string, string][]} choices
+ * @param {string | null} value
+ */
+function linkedChoice(choices, value) {
+  const control = select(choices, value);
+  if (value && control.value !== value) {
+    control.append(h("option", { value, selected: true, "data-unknown": true }, value));
+  }
+  return control;
+}
+
+/** @param {HTMLInputElement | HTMLSelectElement} control */
+function checkControl(control) {
+  if (control.matches(":disabled")) return;
+  const label = control.parentElement?.querySelector("label")?.textContent;
+  if (control.querySelector("[data-unknown]:checked") || !control.validity.valid) {
+    throw new Error(`${label} cannot be ${control.value || "empty"}.`);
+  }
 }
 
 /** @param {string | null} time */
@@ -115,6 +140,7 @@ function upgraded(address) {
     query.set("where", formatCondition({ path, operator: value ? "=" : "exists", value }));
     query.set("value_format", format || "auto");
     query.delete("find");
+    query.delete("in");
   }
   return query;
 }

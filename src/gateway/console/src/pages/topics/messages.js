@@ -6,13 +6,13 @@
 /** @import { Live } from "../../ui/live.js" */
 /** @import { Column } from "../../ui/table.js" */
 /** @import { Conditions } from "./conditions.js" */
-import { messageOf } from "../../api/http.js";
+import { may, messageOf } from "../../api/http.js";
 import { search, tail } from "../../api/records.js";
 import { fill, h } from "../../lib/dom.js";
 import { valueAt } from "../../lib/fields.js";
 import { count, dateTime, visible } from "../../lib/format.js";
 import { stringify } from "../../lib/json.js";
-import { href } from "../../lib/location.js";
+import { currentLocation, href } from "../../lib/location.js";
 import { icon } from "../../ui/icons.js";
 import { button, empty, notice } from "../../ui/parts.js";
 import { KEY_AND_VALUE, recordDetails, recordKey } from "../../ui/record.js";
@@ -33,6 +33,12 @@ const TAIL_DRAW_MS = 200;
 /** One step of a search takes at most this long, so that its progress shows. */
 const SEARCH_STEP_MS = 1000;
 
+/**
+ * The last search in each topic, to which its tab returns.
+ * @type {Map<string, URLSearchParams>}
+ */
+const searches = new Map();
+
 /** @type {Column<StoredRecord>[]} */
 const POSITION = [
   { title: "Time", cell: (it) => dateTime(it.timestamp), class: "time optional" },
@@ -47,13 +53,19 @@ const POSITION = [
  * @param {EventTarget} appends has the event `append` when the user has produced a record
  */
 export function messages(topic, live, visit, appends) {
-  const query = messageQuery(topic, visit.query);
+  const isReturn = visit.path[2] === "messages" && visit.query.size === 0;
+  const query = messageQuery(topic, (isReturn && searches.get(topic.id)) || visit.query);
   const results = h("div", { class: "stack" });
   const hidden = live.render(heldBack);
   const toggle = button("", () => (isTailing ? stop() : run("tail")));
-  /** @type {Parameters} */
-  let shown = {};
-  const exporter = button("Export", () => openExport(topic.name, shown));
+  /** @type {MessageView | undefined} */
+  let view;
+  let isEdited = false;
+  const exporter = button("Export", () => {
+    // The file must have the matches of the conditions that the form shows.
+    if (isEdited && !view?.isTail) run("search");
+    view?.export();
+  });
   const produced = () => appends.dispatchEvent(new Event("append"));
   let running = new AbortController();
   let isTailing = false;
@@ -72,42 +84,53 @@ export function messages(topic, live, visit, appends) {
     stop();
     running = new AbortController();
     const signal = AbortSignal.any([visit.signal, running.signal]);
-    const { start, filter, isFiltered } = query.submit();
-    const view = new MessageView(topic, filter, query.conditions, visit.signal, produced);
-    shown = { ...start, ...filter };
-    setTailing(mode === "tail");
-    hidden.hidden = Boolean(filter.isolation);
-    fill(results, isTailing ? view.tail(signal, stop) : view.search(start, isFiltered, signal));
+    [view, isEdited] = [undefined, false];
+    try {
+      const { start, filter, isFiltered } = query.submit();
+      searches.set(topic.id, currentLocation().query);
+      view = new MessageView(topic, filter, query.conditions, visit.signal, produced);
+      setTailing(mode === "tail");
+      hidden.hidden = Boolean(filter.isolation);
+      fill(results, isTailing ? view.tail(signal, stop) : view.search(start, isFiltered, signal));
+    } catch (error) {
+      fill(results, notice("danger", messageOf(error)));
+    }
   };
 
+  const form = queryForm(query, [toggle, exporter], () => run(isTailing ? "tail" : "search"));
+  form.addEventListener("input", () => {
+    isEdited = true;
+  });
+  appends.addEventListener("append", () => isTailing || run("search"));
+  run("search");
+  return [form, hidden, results];
+}
+
+/**
+ * @param {ReturnType<typeof messageQuery>} query
+ * @param {HTMLElement[]} actions
+ * @param {() => void} submit
+ */
+function queryForm({ scope, filter, conditions }, actions, submit) {
   /** @param {Event} event */
   const onsubmit = (event) => {
     event.preventDefault();
-    run(isTailing ? "tail" : "search");
+    submit();
   };
   /** @param {Event} event */
   const onchange = ({ target }) => {
     if (target instanceof HTMLSelectElement && form.checkValidity()) form.requestSubmit();
   };
   const submitter = h("button", {}, icon("search"), "Search");
-  const buttons = h(
-    "div",
-    { class: "actions" },
-    query.conditions.adder,
-    submitter,
-    toggle,
-    exporter,
-  );
+  const buttons = h("div", { class: "actions" }, conditions.adder, submitter, actions);
   const form = h(
     "form",
     { class: "message-query", onsubmit, onchange },
-    h("div", { class: "toolbar" }, query.scope),
-    h("div", { class: "toolbar" }, query.filter, buttons),
-    query.conditions.element,
+    h("div", { class: "toolbar" }, scope),
+    h("div", { class: "toolbar" }, filter, buttons),
+    conditions.element,
   );
-  appends.addEventListener("append", () => isTailing || run("search"));
-  run("search");
-  return [form, hidden, results];
+  return form;
 }
 
 /** @param {Topic} topic */
@@ -142,6 +165,10 @@ class MessageView {
   #problems = h("div", { class: "contents" });
   #undecoded = h("div", { class: "contents" });
   #skipped = 0;
+  /** @type {Parameters} */
+  #start = {};
+  /** The rows that a tail shows, the oldest first. @type {StoredRecord[] | undefined} */
+  #tailed;
   #topic;
   #filter;
   #conditions;
@@ -154,16 +181,18 @@ class MessageView {
    * @param {AbortSignal} pageSignal
    * @param {() => unknown} produced
    */
-  constructor({ name, is_internal }, filter, conditions, pageSignal, produced) {
+  constructor(topic, filter, conditions, pageSignal, produced) {
+    const { name, is_internal } = topic;
     this.#topic = name;
     this.#filter = filter;
     this.#conditions = conditions;
     const formats = { key_format: filter.key_format, value_format: filter.value_format };
     // Standard JSON cannot be produced again.
-    const isEditable = !is_internal && !Object.values(formats).includes("auto");
+    const isEditable =
+      !is_internal && may(topic, "WRITE") && !Object.values(formats).includes("auto");
     /** @param {StoredRecord} whole */
     const actions = (whole) =>
-      isEditable && button("Edit and send again", () => openProduce(name, produced, whole));
+      isEditable && button("Edit and send again", () => openProduce(topic, produced, whole));
     /** @param {StoredRecord} record */
     const details = (record) => recordDetails(name, record, pageSignal, { formats, actions });
     const paths = conditions.paths.filter((path) => !/^\$(key)?$|\[[\d*]|\*/.test(path));
@@ -175,12 +204,21 @@ class MessageView {
     this.#tableOptions = { label: "Messages", columns, key: recordKey, details };
   }
 
+  get isTail() {
+    return this.#tailed !== undefined;
+  }
+
+  export() {
+    openExport(this.#topic, { ...this.#start, ...this.#filter }, this.#tailed);
+  }
+
   /**
    * @param {Parameters} start
    * @param {boolean} isFiltered
    * @param {AbortSignal} signal
    */
   search(start, isFiltered, signal) {
+    this.#start = start;
     const nothing = isFiltered
       ? empty("No match", "No message in this range matches the search.")
       : empty(
@@ -217,11 +255,13 @@ class MessageView {
     const status = h("p", { class: "muted" }, "Connecting…");
     /** @type {StoredRecord[]} */
     let rows = [];
+    this.#tailed = rows;
     let received = 0;
     let isConnected = false;
     let isDrawPending = false;
     const draw = () => {
       isDrawPending = false;
+      this.#tailed = rows;
       table.setRows(rows.toReversed());
       const state = signal.aborted ? "Stopped" : isConnected ? "Live" : "Reconnecting";
       status.classList.toggle("live", state === "Live");

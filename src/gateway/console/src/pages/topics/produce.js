@@ -1,6 +1,7 @@
 // The dialog that produces one record: a new one, or a copy that can be edited.
 
 /** @import { Example, Payload, StoredRecord } from "../../api/records.js" */
+/** @import { Topic } from "../../api/topics.js" */
 import { messageOf } from "../../api/http.js";
 import { getExample, produce, SERIALIZERS, textOf } from "../../api/records.js";
 import { fromBase64 } from "../../lib/bytes.js";
@@ -14,7 +15,7 @@ const FORMATS = { text: "Text", json: "JSON", base64: "Base64", null: "Null", ..
 const ROWS_MAX = 16;
 
 /**
- * @param {string} topic
+ * @param {Topic} topic
  * @param {() => unknown} done
  * @param {StoredRecord} [original] not truncated
  */
@@ -28,7 +29,7 @@ export async function openProduce(topic, done, original) {
   });
   const headers = headerEditor(original?.headers ?? []);
   const { body, submitter } = openForm({
-    title: `Produce to ${topic}`,
+    title: `Produce to ${topic.name}`,
     content: [
       field("Key", key.text),
       field("Value", value.text),
@@ -56,7 +57,7 @@ export async function openProduce(topic, done, original) {
   // Until the schemas are known, the record could be written as text by mistake.
   submitter.disabled = true;
   // Without access to the registry, the other formats still work.
-  const examples = await getExample(topic).catch((/** @type {unknown} */ error) => {
+  const examples = await getExample(topic.name).catch((/** @type {unknown} */ error) => {
     const text = `The topic's schemas are unknown, so text is not encoded: ${messageOf(error)}`;
     body.append(notice("warning", text));
   });
@@ -115,6 +116,10 @@ class PartEditor {
       return isJson(text) ? { encoding, data: text, size: 0 } : quoted(encoding, text.trim());
     }
     if (format !== "text") this.#checkJson(text);
+    // The field has one row, so what Enter has added cannot be seen.
+    if (format === "text" && this.#name === "key" && text.includes("\n")) {
+      throw new Error("The key has a line break. Remove it, or enter the key as Base64.");
+    }
     // JSON without a schema is stored as it was typed.
     return template ? { ...template, data: text, error: undefined } : quoted("text", text);
   }
