@@ -54,10 +54,13 @@ pub struct ProduceArguments {
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
     /// Write to this partition. By default, keys are hashed with murmur2 as in the Java client
-    /// (kcat needs -X partitioner=murmur2_random to match), and records without a key are
+    /// (in a compacted topic, as its existing keys are), and records without a key are
     /// distributed round-robin
     #[arg(long, short, value_name = "N")]
     partition: Option<i32>,
+    /// Hash keys as this client does, wherever the topic's existing keys are
+    #[arg(long, value_enum, value_name = "CLIENT", conflicts_with = "partition")]
+    partitioner: Option<PartitionerName>,
     /// Compression codec
     #[arg(long, short, value_enum, default_value_t = CodecName::None)]
     codec: CodecName,
@@ -100,6 +103,15 @@ pub enum CodecName {
     Lz4,
     /// Zstandard
     Zstd,
+}
+
+/// A client whose default partitioner is used.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum PartitionerName {
+    /// murmur2
+    Java,
+    /// CRC-32, as in kcat
+    Librdkafka,
 }
 
 /// An acknowledgement level, named as in Kafka's `acks`.

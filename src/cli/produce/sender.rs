@@ -18,7 +18,7 @@ use highwater_records::compress::Compression;
 use highwater_types::PartitionIndex;
 
 use super::parse::Line;
-use super::{AcksName, CodecName, ProduceArguments};
+use super::{AcksName, CodecName, PartitionerName, ProduceArguments};
 use crate::CommandError;
 use crate::consume::consumer::{RangeReader, select_partitions};
 use crate::output::progress::{Progress, note};
@@ -112,8 +112,11 @@ impl<'a> Sender<'a> {
         };
         let reader = cluster.fork();
         let mut sender = Self::new(cluster, &described, options).await?;
-        if sender.partition_count() > 1 {
-            sender.unsampled = Some(reader);
+        match arguments.partitioner {
+            Some(PartitionerName::Java) => sender.key_placement = KeyPlacement::Java,
+            Some(PartitionerName::Librdkafka) => sender.key_placement = KeyPlacement::Librdkafka,
+            None if sender.partition_count() > 1 => sender.unsampled = Some(reader),
+            None => {}
         }
         Ok(sender)
     }
@@ -203,7 +206,9 @@ impl<'a> Sender<'a> {
         }
         self.key_placement.partition_of(key, line.value, self.partitions.len()).map_err(|cause| {
             let number = line.number;
-            CommandError::Failed(format!("line {number}: {cause}; choose one with --partition"))
+            CommandError::Failed(format!(
+                "line {number}: {cause}; use --partition or --partitioner"
+            ))
         })
     }
 

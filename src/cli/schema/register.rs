@@ -102,9 +102,19 @@ pub(super) async fn register(
         }
     }
     let path = format!("/subjects/{subject}/versions?normalize={normalize}");
-    let id = client.call("POST", &path, Some(&request)).await?["id"].take();
-    let text = |out: &mut dyn Write| {
-        writeln!(out, "registered schema {id} under {}", printable(&schema.subject))
+    // The registry also reports success for a schema that the subject has, and adds no version.
+    let before = client.try_call("GET", &format!("/subjects/{subject}/versions"), None).await?;
+    let latest = before.ok().and_then(|versions| versions.as_array()?.last()?.as_i64());
+    let registered = client.call("POST", &path, Some(&request)).await?;
+    let is_import = id.is_some();
+    let id = &registered["id"];
+    let name = printable(&schema.subject);
+    let text = |out: &mut dyn Write| match (registered["version"].as_i64(), latest) {
+        (Some(version), Some(latest)) if version < latest && !is_import => writeln!(
+            out,
+            "schema {id} is already version {version} of {name}; the latest is still {latest}"
+        ),
+        _ => writeln!(out, "registered schema {id} under {name}"),
     };
     Ok(shared.output.write(out, || json!({ "subject": schema.subject, "id": id }), text)?)
 }

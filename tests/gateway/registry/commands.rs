@@ -191,3 +191,13 @@ fn a_long_key_is_not_decoded_by_the_schema_of_another_subject() {
     assert_eq!(id_of(&client, "t-key", &schema), 1);
     assert_eq!(shown_keys(), [-8257, -8257]);
 }
+
+#[test]
+fn registering_an_earlier_version_again_says_that_it_is_not_the_latest() {
+    let (broker, _client) = start(&[]);
+    run(&broker, "schema compatibility --set none");
+    run(&broker, "schema register money @/money.proto");
+    run(&broker, "schema register money @/money.avsc");
+    let again = run(&broker, "schema register money @/money.proto");
+    assert_eq!(again, "schema 1 is already version 1 of money; the latest is still 2\n");
+}

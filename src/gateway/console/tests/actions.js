@@ -221,5 +221,8 @@ suite("actions", { options: ["--topic=ledger", "--topic=sales"] }, (test) => {
 
     await broker.produce("users", [{ key: "ada", value: "v", partition: (crc32("ada") + 1) % 3 }]);
     await assert.rejects(broker.cliWith("ada:-\n", ...produce), /line 1: the topic is compacted/);
+    await broker.cliWith("bob:again\n", ...produce, "--partitioner", "librdkafka");
+    const route = "/api/v1/topics/users/search?text=again";
+    assert.equal((await broker.request("GET", route)).records[0].partition, crc32("bob") % 3);
   });
 });
