@@ -35,18 +35,27 @@ fn the_fake_store_passes_the_check_of_stores() {
 
 #[test]
 fn the_store_of_a_test_cluster_passes_the_check_of_stores() {
-    let directory = tempfile::tempdir().unwrap();
-    let files = || std::fs::read_dir(&directory).unwrap().count();
-    let open = |bytes_max| {
-        let memory = MemoryStore::new(bytes_max, directory.path().to_owned());
-        memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap()
-    };
     for bytes_max in [usize::MAX, 0] {
-        check::run(&open(bytes_max), &SeededRandom::new(1), |_, _| ()).unwrap();
+        // The request that the check interrupts may still be writing its file afterwards.
+        let directory = tempfile::tempdir().unwrap();
+        let store = open_memory_store(bytes_max, directory.path());
+        check::run(&store, &SeededRandom::new(1), |_, _| ()).unwrap();
     }
-    let small = open(3);
-    let put = |name| small.put(name, "12".into()).map(|()| files()).unwrap();
-    assert_eq!(["a", "b", "b", "c"].map(put), [0, 1, 1, 1]);
+}
+
+#[test]
+fn the_store_of_a_test_cluster_puts_what_exceeds_its_memory_into_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open_memory_store(3, directory.path());
+    for (name, files) in [("a", 0), ("b", 1), ("b", 1), ("c", 1)] {
+        store.put(name, "12".into()).unwrap();
+        assert_eq!(std::fs::read_dir(&directory).unwrap().count(), files, "after {name}");
+    }
+}
+
+fn open_memory_store(bytes_max: usize, directory: &std::path::Path) -> Arc<Store> {
+    let memory = MemoryStore::new(bytes_max, directory.to_owned());
+    memory.open(Shutdown::default(), Arc::new(SystemClock::default())).unwrap()
 }
 
 /// With `ETCD_BIN`, as in `.ci/run`, this tests that program too.
