@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_app::cluster::Network;
 use highwater_cli::CommandLine;
-use highwater_env::{EntryKind, FileSystem, OpenMode};
+use highwater_env::{Disk, EntryKind, FileSystem, OpenMode};
 use tempfile::TempDir;
 
 use crate::node::LOG_DIRS;
@@ -65,6 +65,7 @@ impl DiskImage {
                 EntryKind::File if path.ends_with(".lock") => {}
                 EntryKind::File => {
                     fs::write(self.path(&path), disk.read(&path).unwrap().unwrap()).unwrap();
+                    copy_append_time((disk, &path), (&Disk, &self.path(&path)));
                 }
             }
         }
@@ -79,7 +80,17 @@ impl DiskImage {
             } else {
                 let file = disk.open(&path, OpenMode::CreateNew).unwrap();
                 file.write_all_at(&fs::read(entry.path()).unwrap(), 0).unwrap();
+                copy_append_time((&Disk, &entry.path()), (disk, &path));
             }
         }
+    }
+}
+
+/// The default retention counts from the modification time of a segment.
+fn copy_append_time(from: (&dyn FileSystem, &Path), to: (&dyn FileSystem, &Path)) {
+    let ((source_disk, source), (target_disk, target)) = (from, to);
+    if source.extension().is_some_and(|extension| extension == "log") {
+        let modified = source_disk.stat(source).unwrap().unwrap().modified;
+        target_disk.open(target, OpenMode::Existing).unwrap().set_modified(modified).unwrap();
     }
 }

@@ -127,7 +127,7 @@ impl Dice {
         use CleanupPolicy::{Both, Compact, Delete};
         TopicConfig {
             policy: self.pick(&[Delete, Delete, Delete, Compact, Compact, Both]),
-            retention_ms: self.pick(&[-1, -1, -1, 200_000, 2_000_000]),
+            retention_ms: Some(self.pick(&[-1, -1, -1, 200_000, 2_000_000])),
             retention_bytes: self.pick(&[-1, -1, -1, 1_000]),
             segment_bytes: self.pick(&[600, 600, 1_500, 1 << 20]),
             local_retention_bytes: None,

@@ -33,6 +33,7 @@ mod support;
 
 mod access;
 mod client;
+mod clocks;
 mod cluster;
 mod disk_image;
 mod gateway;

@@ -136,8 +136,8 @@ pub fn forget_unsynced(world: &mut World) {
     if modes.groups != Durability::Fsync {
         for partition in ledger.all_partitions() {
             partition.share = ShareLedger::default();
-            let commits = partition.commits.iter_mut().flatten();
-            commits.for_each(|commit| commit.is_acknowledged = false);
+            let commits = partition.commits.iter_mut().chain(&mut partition.earlier_commits);
+            commits.flatten().for_each(|commit| commit.is_acknowledged = false);
         }
     }
 }

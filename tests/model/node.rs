@@ -161,6 +161,7 @@ impl Node {
         if self.store.is_some() {
             self.disk.fail_after_power_cut();
         }
+        self.disk.date_writes_by(&self.clock);
         let env = Env {
             clock: Arc::<ManualClock>::clone(&self.clock),
             random: Arc::new(SeededRandom::new(self.random.next_u64())),
@@ -286,6 +287,10 @@ impl Node {
 
     pub fn now_ms(&self) -> i64 {
         self.clock.wall().get()
+    }
+
+    pub fn step_wall_clock(&self, step_ms: i64) {
+        self.clock.step_wall_ms(step_ms);
     }
 
     /// Advances the clock and runs the retention, checkpoints and file removals that become due.

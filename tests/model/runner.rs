@@ -11,8 +11,8 @@ use crate::operations::{self, Operation};
 use crate::settings::Profile;
 use crate::world::World;
 use crate::{
-    REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, cluster, gateway, jobs, mirror,
-    oracles, scheduling, streams, tiering, trace,
+    REGRESSION_SEEDS, REGRESSION_SEEDS_WITH_FEATURES, access, clocks, cluster, gateway, jobs,
+    mirror, oracles, scheduling, streams, tiering, trace,
 };
 
 /// Operations generated for the main case of a seed. The other cases start from a part of them.
@@ -46,19 +46,20 @@ enum Feature {
     Jobs,
     MixedDurability,
     Mirror,
+    Clocks,
 }
 
 impl Feature {
     /// Small seeds get all features, and the others take turns.
     fn of_seed(seed: u64) -> Vec<Self> {
         let first = [Self::Deliveries, Self::Gateway, Self::Tiering, Self::Cluster];
-        let second = [Self::Jobs, Self::MixedDurability, Self::Mirror];
+        let second = [Self::Jobs, Self::MixedDurability, Self::Mirror, Self::Clocks];
         let turn = (seed % 4) as usize;
         let mut features = match seed {
             0..100 => [&first[..], &second].concat(),
             _ if REGRESSION_SEEDS_WITH_FEATURES.contains(&seed) => vec![first[turn]],
             _ if REGRESSION_SEEDS.contains(&seed) => Vec::new(),
-            _ => vec![first[turn], second[(seed % 3) as usize]],
+            _ => vec![first[turn], second[(seed / 4 % 4) as usize]],
         };
         let needs_store = |feature: &Self| matches!(feature, Self::Tiering | Self::Cluster);
         features.retain(|feature| cfg!(feature = "store") || !needs_store(feature));
@@ -144,6 +145,7 @@ impl Case {
                 jobs::generate(seed)
             }
             Feature::Mirror => Vec::new(),
+            Feature::Clocks => clocks::interleave(seed, operations),
             Feature::MixedDurability => {
                 profile.modes = Modes::draw(seed);
                 mixed_durability::interleave(seed, profile.modes, operations)

@@ -31,6 +31,8 @@ pub struct World {
     pub unreported_damage: Option<usize>,
     /// The number of requests and startups that failed under a fault or damage.
     pub failures: usize,
+    /// The age that producers give their records.
+    pub record_age_ms: i64,
     random: SeededRandom,
     last_id: i64,
 }
@@ -49,6 +51,7 @@ impl World {
             damaged: false,
             unreported_damage: None,
             failures: 0,
+            record_age_ms: 0,
             random: SeededRandom::new(!seed),
             last_id: 0,
         }

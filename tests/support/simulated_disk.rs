@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use highwater_env::{
-    DirEntry, DiskSpace, EntryKind, Env, File, FileLock, FileStat, FileSystem, LockError,
+    Clock, DirEntry, DiskSpace, EntryKind, Env, File, FileLock, FileStat, FileSystem, LockError,
     ManualClock, OpenMode, Random, SeededRandom,
 };
 use highwater_types::Timestamp;
@@ -61,6 +61,8 @@ struct State {
     fails_after_power_cut: bool,
     /// The number of power cuts so far, on a machine that has boot ids.
     boot: Option<u64>,
+    /// See [`SimulatedDisk::date_writes_by`].
+    clock: Option<Arc<ManualClock>>,
 }
 
 /// A kind of operation that can fail.
@@ -97,7 +99,7 @@ struct Inode {
     cached: Vec<u8>,
     /// Dirty: the next successful sync applies these to `durable`.
     pending: Vec<Change>,
-    /// Changed only by [`File::set_modified`]; writes do not update it.
+    /// Writes update it only on a disk with a clock.
     modified: i64,
 }
 
@@ -183,6 +185,11 @@ impl SimulatedDisk {
         self.state().boot = Some(0);
     }
 
+    /// Makes writes set the modification time, until the disk is restarted or crashes.
+    pub fn date_writes_by(&self, clock: &Arc<ManualClock>) {
+        self.state().clock = Some(Arc::clone(clock));
+    }
+
     fn with(inodes: Vec<Inode>, directories: Vec<Directory>, boot: Option<u64>) -> Self {
         Self(Arc::new(Mutex::new(State {
             inodes,
@@ -194,6 +201,7 @@ impl SimulatedDisk {
             counts: [0; 4],
             handles_max: 0,
             failing_sync: None,
+            clock: None,
             power_cut_at: None,
             denied: None,
             lock_files: BTreeSet::new(),
@@ -686,7 +694,9 @@ impl File for SimulatedFile {
         let at = position as usize;
         let broken = state.operate();
         let free = state.free_bytes();
+        let now = state.clock.as_ref().map(|clock| clock.wall().get());
         let inode = &mut state.inodes[self.inode];
+        inode.modified = now.unwrap_or(inode.modified);
         let available = (inode.cached.len() + free).saturating_sub(at);
         // A failing write is partial: half of it after an I/O error, and what fits on a full disk.
         let written = if broken.is_err() { bytes.len() / 2 } else { bytes.len().min(available) };

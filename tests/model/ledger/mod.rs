@@ -36,6 +36,8 @@ pub struct Ledger {
     pub restarted_since_doubt: bool,
     pub transactions: Transactions,
     pub idempotent_producers: [Option<Producer>; 2],
+    /// Their ids so far. A producer may outlive a restore, so these include the discarded ones.
+    pub idempotent_ids: BTreeSet<i64>,
     pub transactional_clients: [TransactionalClient; 2],
     pub access: AccessLedger,
     pub deliveries: crate::scheduling::Deliveries,
@@ -82,10 +84,14 @@ impl Ledger {
             TopicChange::Delete => drop(self.topics.remove(name)),
             TopicChange::Grow(count) => {
                 let partitions = &mut self.topics.get_mut(name).unwrap().partitions;
-                let is_newer_than_commit = std::array::from_fn(|group| {
-                    partitions.iter().any(|partition| !partition.commits[group].is_empty())
+                let earlier_commits = std::array::from_fn(|group| {
+                    partitions
+                        .iter()
+                        .flat_map(|partition| &partition.commits[group])
+                        .copied()
+                        .collect()
                 });
-                partitions.resize(count, Partition { is_newer_than_commit, ..new });
+                partitions.resize(count, Partition { earlier_commits, ..new });
             }
             TopicChange::Configure(config) => self.topics.get_mut(name).unwrap().config = config,
         }

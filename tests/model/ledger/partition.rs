@@ -41,8 +41,8 @@ pub struct Partition {
     pub positions: Vec<Position>,
     /// The offset commits of each group, in the order they were sent.
     pub commits: [Vec<Commit>; 3],
-    /// The partition was added after the group had sent a commit for its topic.
-    pub is_newer_than_commit: [bool; 3],
+    /// The commits that each group had sent for the topic when this partition was added.
+    pub earlier_commits: [Vec<Commit>; 3],
     pub share: ShareLedger,
     pub next_sequences: BTreeMap<Producer, i32>,
     pub last_batches: BTreeMap<Producer, IdempotentBatch>,

@@ -16,7 +16,8 @@ pub enum CleanupPolicy {
 #[derive(Clone, Copy, Debug)]
 pub struct TopicConfig {
     pub policy: CleanupPolicy,
-    pub retention_ms: i64,
+    /// `None` for the default, which counts from the append and outlasts every case.
+    pub retention_ms: Option<i64>,
     pub retention_bytes: i64,
     pub segment_bytes: i64,
     /// Set for a tiered topic.
@@ -34,7 +35,6 @@ impl TopicConfig {
         };
         let entries = [
             ("cleanup.policy", policy.to_owned()),
-            ("retention.ms", self.retention_ms.to_string()),
             ("retention.bytes", self.retention_bytes.to_string()),
             ("internal.segment.bytes", self.segment_bytes.to_string()),
         ];
@@ -49,6 +49,7 @@ impl TopicConfig {
         let durability = self.durability.map(|mode| ("highwater.durability", mode.name().into()));
         entries
             .into_iter()
+            .chain(self.retention_ms.map(|time_ms| ("retention.ms", time_ms.to_string())))
             .chain(durability)
             .chain(tiering.into_iter().flatten())
             .map(|(key, value)| (key.to_owned(), value))
@@ -78,11 +79,12 @@ impl Topic {
     }
 
     pub fn apply_retention(&mut self, config: TopicConfig, now_ms: i64) {
+        let retention_ms = config.retention_ms.unwrap_or(-1);
         for partition in &mut self.partitions {
             let appended_bytes = partition.appended_bytes_max;
             for sent in partition.sent.values_mut() {
                 let exceeds = |value, limit| limit >= 0 && value >= limit;
-                let is_expired = exceeds(now_ms - sent.record.timestamp, config.retention_ms)
+                let is_expired = exceeds(now_ms - sent.record.timestamp, retention_ms)
                     || exceeds(appended_bytes - sent.position_bytes, config.retention_bytes);
                 sent.may_expire |= is_expired && config.policy != CleanupPolicy::Compact;
                 sent.may_be_compacted |= config.policy != CleanupPolicy::Delete;

@@ -55,6 +55,7 @@ pub fn replace_disk(world: &mut World, disk: SimulatedDisk, ledger: Ledger) {
     world.restore_point = None;
     let discarded = std::mem::replace(&mut world.ledger, ledger);
     world.ledger.gateway.keep_ids_of(&discarded.gateway);
+    world.ledger.idempotent_ids.extend(discarded.idempotent_ids);
     world.ledger.end_producers();
     world.ledger.restarted_since_doubt = true;
     world.ledger.apply_retention(world.node.now_ms());

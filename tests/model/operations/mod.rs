@@ -73,6 +73,10 @@ pub enum Operation {
     ChangeAccess(AccessChange),
     /// In milliseconds; triggers retention, compaction and checkpoints.
     AdvanceClock(i64),
+    /// Sets the wall clock ahead by this many milliseconds for a few seconds.
+    StepClock(i64),
+    /// The timestamps of further records are this many milliseconds old.
+    DateRecordsBack(i64),
     Audit,
     EvictPageCache,
     /// Restarts the broker, optionally with a fault during startup.
@@ -212,6 +216,8 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::MigrateCopy => crate::tiering::migrate_copy(world),
         Operation::ChangeAccess(change) => access::change(world, change)?,
         Operation::AdvanceClock(step_ms) => world.advance_clock(step_ms),
+        Operation::StepClock(step_ms) => crate::clocks::step(world, step_ms),
+        Operation::DateRecordsBack(age_ms) => world.record_age_ms = age_ms,
         Operation::Audit => oracles::audit(world),
         Operation::EvictPageCache => world.node.disk.evict(),
         Operation::Restart(shutdown, fault) => faults::restart(world, shutdown, fault),

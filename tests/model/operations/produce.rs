@@ -42,6 +42,8 @@ pub fn idempotent(
             coordinators::init_producer(&mut world.node, None)
         })?;
         world.ledger.register_producer(producer);
+        let is_new = world.ledger.idempotent_ids.insert(producer.id);
+        assert!(is_new, "{producer:?} was handed out before a restore or a loss too");
         world.ledger.idempotent_producers[client] = Some(producer);
     }
     let producer = world.ledger.idempotent_producers[client]?;
@@ -91,7 +93,7 @@ pub fn acknowledge(
 
 pub fn new_records(world: &mut World, payload: Payload) -> Vec<Record> {
     let random = SeededRandom::new(payload.seed.into());
-    let timestamp = world.node.now_ms();
+    let timestamp = world.node.now_ms() - world.record_age_ms;
     let record = |_| Record {
         id: world.next_id(),
         key: below(&random, KEYS) as u8,

@@ -39,6 +39,8 @@ pub fn change(world: &mut World, name: &'static str, change: TopicChange) -> Opt
 
 pub fn add_partition(world: &mut World, name: &'static str) -> Option<()> {
     let count = world.ledger.settled_topic(name)?.partitions.len();
+    // After a crash, the broker knows only from their times that commits preceded a partition.
+    world.advance_clock(1);
     (count < PARTITIONS_MAX).then(|| change(world, name, TopicChange::Grow(count + 1)))?
 }
 

@@ -31,6 +31,9 @@ fn check_group(world: &mut World, group: usize, topic: &'static str) -> Option<(
             && let Some(offset) = world.expect(("OffsetFetch", at), reply)
         {
             check_offset(&mut world.ledger, group, at, offset);
+            if offset == NO_OFFSET {
+                check_added_partition_has_offset(world, group, at);
+            }
         }
     }
     Some(())
@@ -78,7 +81,22 @@ fn starts_added_partition(
     at: TopicPartition,
     offset: i64,
 ) -> bool {
-    offset == 0 && ledger.partition(at).is_newer_than_commit[group]
+    offset == 0 && !ledger.partition(at).earlier_commits[group].is_empty()
+}
+
+/// Without an offset, a consumer would skip the first records of such a partition.
+fn check_added_partition_has_offset(world: &mut World, group: usize, at: TopicPartition) {
+    if world.damaged || GROUPS[group] == coordinators::SHARE_GROUP {
+        return;
+    }
+    let earlier = &world.ledger.partition(at).earlier_commits[group];
+    let certain =
+        earlier.iter().find(|commit| commit.is_acknowledged && commit.transaction.is_none());
+    assert!(
+        certain.is_none(),
+        "{} has no offset for {at:?}, added after {certain:?}",
+        GROUPS[group]
+    );
 }
 
 /// An interrupted reset leaves the state that the first member would get. As in Kafka, a further

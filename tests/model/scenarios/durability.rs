@@ -71,7 +71,7 @@ fn damaged_journal() -> Case {
 
 fn prepared_transaction() -> Case {
     let operations = [
-        CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),
+        CreateTopic("a", 1, TopicConfig { retention_ms: Some(1_000), ..CONFIG }),
         send(TWO_PHASE_CLIENT),
         AdvanceClock(1_000_000),
         Audit,

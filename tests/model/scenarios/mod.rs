@@ -24,7 +24,7 @@ use crate::support::simulated_disk::DiskOp;
 
 const CONFIG: TopicConfig = TopicConfig {
     policy: CleanupPolicy::Delete,
-    retention_ms: -1,
+    retention_ms: Some(-1),
     retention_bytes: -1,
     segment_bytes: 1 << 20,
     local_retention_bytes: None,
@@ -76,7 +76,7 @@ const ON_DEFAULTS: &[(&str, &[Operation])] = &[
     (
         "a restore forgets the later producer epochs of deleted batches",
         &[
-            CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),
+            CreateTopic("a", 1, TopicConfig { retention_ms: Some(1_000), ..CONFIG }),
             Operation::RestartProducer(0),
             MarkRestorePoint,
             Operation::RestartProducer(0),
@@ -110,7 +110,7 @@ const ON_DEFAULTS: &[(&str, &[Operation])] = &[
     (
         "retention leaves the records of an open transaction",
         &[
-            CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),
+            CreateTopic("a", 1, TopicConfig { retention_ms: Some(1_000), ..CONFIG }),
             Operation::ProduceTransactional(0, PARTITION, Payload { records: 3, seed: 1 }),
             Operation::AdvanceClock(301_000),
             Operation::AdvanceClock(301_000),
