@@ -72,7 +72,7 @@ pub use self::reassignment::{FactorChange, LeaderMoves, Reassignment, Reassignme
 pub use self::remote::RemoteConfigError;
 pub(super) use self::remote::add_routes as add_gateway_routes;
 pub(crate) use self::rights::Screened;
-pub use self::rights::{ApiRights, Denied};
+pub use self::rights::{ApiRights, Denied, as_in_acls, needs_dead_letter_sources};
 pub use self::transactions::two_phase::InitializedProducer;
 pub use self::transactions::{
     TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,

@@ -112,16 +112,14 @@ impl Session {
     }
 
     /// Returns a topic that the caller may not read, and whose records `operation` would expose
-    /// through their dead letters. Whoever may alter the configs could remove the list of sources.
+    /// through their dead letters.
     fn unreadable_source(
         &self,
         subject: &Subject,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<String> {
-        let exposes_records = resource.resource_type == ResourceType::Topic
-            && matches!(operation, Operation::Read | Operation::AlterConfigs);
-        if !exposes_records || subject.identity.is_super_user {
+        if !needs_dead_letter_sources(&subject.identity, operation, resource) {
             return None;
         }
         let image = self.broker().metadata.image();
@@ -162,8 +160,20 @@ impl Session {
     }
 }
 
+/// True if `operation` also needs Read on the topics whose dead letters `resource` has. Whoever may
+/// alter the configs could remove the list of those.
+pub fn needs_dead_letter_sources(
+    who: &Identity,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> bool {
+    resource.resource_type == ResourceType::Topic
+        && matches!(operation, Operation::Read | Operation::AlterConfigs)
+        && !who.is_super_user
+}
+
 /// Whoever may commit the position of a redrive may also use the transactional id of that name.
-fn as_in_acls(operation: Operation, resource: Resource<'_>) -> (Operation, Resource<'_>) {
+pub fn as_in_acls(operation: Operation, resource: Resource<'_>) -> (Operation, Resource<'_>) {
     let is_redrive = resource.resource_type == ResourceType::TransactionalId
         && resource.name.starts_with(REDRIVE_GROUP_PREFIX);
     if is_redrive && operation == Operation::Write {

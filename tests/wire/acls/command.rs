@@ -52,6 +52,27 @@ async fn acls_are_created_listed_explained_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_explanation_applies_the_rules_for_dead_letters() {
+    let broker =
+        TestBroker::start_with_flags(&[AUTHORIZER, ("super.users", "User:ANONYMOUS")]).await;
+    let create = "topic create dead --config highwater.dead.letter.sources=orders";
+    run_added(&broker, create).await.unwrap();
+    let ok = async |words: &str| run(&broker, words).await.unwrap();
+    let read = "--principal User:bi --operation read";
+    ok(&format!("create {read} --topic dead")).await;
+    let explained = ok(&format!("explain {read} --topic dead")).await;
+    assert!(explained.starts_with("denied: it has dead letters of orders"), "{explained}");
+    ok(&format!("create {read} --topic orders")).await;
+    assert!(ok(&format!("explain {read} --topic dead")).await.starts_with("allowed"));
+
+    let write = "explain --principal User:bi --operation write --transactional-id __redrive.q";
+    assert!(ok(write).await.starts_with("denied"));
+    ok(&format!("create {read} --group __redrive.q")).await;
+    assert!(ok(write).await.starts_with("allowed"));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_denials_and_show_hidden_topics() {
     let mut cluster = Cluster::start().await;
     let deny = "create --principal User:* --operation all --topic secret --deny";
