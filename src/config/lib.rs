@@ -47,7 +47,7 @@ pub use effective::topic::{
     CleanupPolicy, Codec, Durability, TargetCodec, TimestampType, TopicSettings,
 };
 pub use effective::unsupported::ineffective_overrides;
-pub use effective::wal_store::{PostgresUrl, WAL_STORE, WalStoreSettings, WalStoreUrl};
+pub use effective::wal_store::{PostgresUrl, SslMode, WAL_STORE, WalStoreSettings, WalStoreUrl};
 pub use effective::{gateway, schema_registry, share, streams};
 pub use findings::{Note, Problem};
 pub use layers::{Origin, StaticValue, StaticValues};

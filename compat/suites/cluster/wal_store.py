@@ -19,6 +19,10 @@ from .member import PREFIX, Routes
 from .postgres_pair import DATABASE, PASSWORD, Pair, Pooler
 
 WAITING = "pg_stat_activity WHERE wait_event = 'SyncRep'"
+TUNED_TOAST = (
+    "pg_class wal JOIN pg_class toast ON toast.oid = wal.reltoastrelid WHERE"
+    " wal.relname = 'highwater_wal' AND 'autovacuum_vacuum_threshold=1000' = ANY(toast.reloptions)"
+)
 WRONG_PASSWORD = "highwater.wal.store.password=wrong"
 
 
@@ -37,10 +41,12 @@ def run(bucket: Bucket, work: Path, seed: int) -> None:
         brokers = Brokers(stack, work, bucket, settings, Routes.DIRECT)
         check_refusals(brokers, pair)
         expect_description(brokers, pair, "commits wait for a standby +yes")
+        check_host_name(brokers, pair)
         load = Load(brokers, stack.enter_context(closing(Tasks())))
         failover = Failover(brokers, load, random.Random(seed))
         faults = PairFaults(brokers, load, pair)
         faults.wait_until_attached(True)
+        expect(pair.count(TUNED_TOAST) == 1, "the TOAST table lacks the options for vacuum")
         for fault in [faults.freeze_primary, faults.cancel_commits, faults.kill_with_primary]:
             failover.inject(fault, IDS[1])
             faults.wait_until_attached(True)
@@ -68,14 +74,31 @@ def check_refusals(brokers: Brokers, pair: Pair) -> None:
     passed("a wrong password, database, authority or address of PostgreSQL is refused")
 
 
+def check_host_name(brokers: Brokers, pair: Pair) -> None:
+    """The certificate names only 127.0.0.1."""
+    url = pair.url.replace("127.0.0.1", "localhost")
+    code, output = check_store(brokers, pair, f"{url}?sslmode=require")
+    expect(code == 1 and "is not for the host localhost" in output, output)
+    code, output = check_store(brokers, pair, f"{url}?sslmode=verify-ca")
+    expect(code == 0, output)
+    without_file = [f"highwater.wal.store={url}?sslmode=verify-ca", "highwater.wal.store.ca.file="]
+    check_refusal(brokers, "verify-ca needs", without_file)
+    passed("only sslmode=verify-ca with a CA file accepts a certificate for another host")
+
+
 def expect_description(brokers: Brokers, pair: Pair, pattern: str) -> None:
+    code, output = check_store(brokers, pair, pair.url)
+    expect(code == 0 and bool(re.search(pattern, output)), output)
+
+
+def check_store(brokers: Brokers, pair: Pair, url: str) -> tuple[int, str]:
     variables = {
         **brokers.spare.variables,
         "HIGHWATER_WAL_STORE_PASSWORD": PASSWORD,
         "HIGHWATER_WAL_STORE_CA_FILE": str(pair.authority.certificate),
     }
-    done = run_program([str(brokers.spare.binary), "store", "check", pair.url], variables)
-    expect(done.returncode == 0 and bool(re.search(pattern, done.stdout)), done.stdout)
+    done = run_program([str(brokers.spare.binary), "store", "check", url], variables)
+    return done.returncode, done.stdout
 
 
 def check_refusal(brokers: Brokers, cause: str, wrong: list[str]) -> None:

@@ -35,7 +35,16 @@ pub struct PostgresUrl {
     /// Hosts and ports, of which any may be the primary.
     pub servers: Vec<(String, u16)>,
     pub database: String,
-    pub uses_tls: bool,
+    pub ssl_mode: SslMode,
+}
+
+/// As in libpq, except that `require` means `verify-full`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SslMode {
+    Disable,
+    /// The certificate need not name the host.
+    VerifyCa,
+    VerifyFull,
 }
 
 impl BrokerSettings {
@@ -91,10 +100,15 @@ fn parse_postgres(text: &str) -> Result<PostgresUrl, &'static str> {
         return Err("put the password in highwater.wal.store.password, and not in the URL");
     }
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let uses_tls = match query {
-        "" | "sslmode=require" | "sslmode=verify-full" => true,
-        "sslmode=disable" => false,
-        _ => return Err("the only parameter is sslmode, with verify-full, require or disable"),
+    let ssl_mode = match query {
+        "" | "sslmode=require" | "sslmode=verify-full" => SslMode::VerifyFull,
+        "sslmode=verify-ca" => SslMode::VerifyCa,
+        "sslmode=disable" => SslMode::Disable,
+        _ => {
+            return Err(
+                "the only parameter is sslmode, with verify-full, verify-ca, require or disable",
+            );
+        }
     };
     let (servers, database) = rest.split_once('/').ok_or(EXPECTED)?;
     let is_name = |name: &str| {
@@ -102,7 +116,7 @@ fn parse_postgres(text: &str) -> Result<PostgresUrl, &'static str> {
     };
     let servers = servers.split(',').map(parse_server).collect::<Option<_>>();
     let servers = servers.filter(|_| is_name(user) && is_name(database)).ok_or(EXPECTED)?;
-    Ok(PostgresUrl { user: user.to_owned(), servers, database: database.to_owned(), uses_tls })
+    Ok(PostgresUrl { user: user.to_owned(), servers, database: database.to_owned(), ssl_mode })
 }
 
 fn parse_server(text: &str) -> Option<(String, u16)> {
@@ -153,12 +167,13 @@ mod tests {
             user: "me".to_owned(),
             servers: servers.map(|(host, port)| (host.to_owned(), port)).into(),
             database: "wal".to_owned(),
-            uses_tls: false,
+            ssl_mode: SslMode::Disable,
         };
         let url = WalStoreUrl::Postgres(expected.clone());
         assert_eq!(EXAMPLE.parse(), Ok(url.clone()));
         assert_eq!(url.to_string(), "postgres://[::1]:5432,a:5432,b:6432/wal");
-        let with_tls = WalStoreUrl::Postgres(PostgresUrl { uses_tls: true, ..expected });
+        let with_tls =
+            WalStoreUrl::Postgres(PostgresUrl { ssl_mode: SslMode::VerifyFull, ..expected });
         assert_eq!(EXAMPLE.split('?').next().unwrap().parse(), Ok(with_tls));
     }
 

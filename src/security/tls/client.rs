@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use highwater_config::EtcdSettings;
+use highwater_config::{EtcdSettings, SslMode};
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -46,6 +46,7 @@ const HTTP_SERVER: Peer =
     Peer { name: "server", trust_settings: "SSL_CERT_FILE or the client's trust store" };
 const STORE: Peer =
     Peer { name: "store", trust_settings: "SSL_CERT_FILE, or AWS_CA_BUNDLE for S3" };
+const POSTGRES: Peer = Peer { name: "server", trust_settings: "highwater.wal.store.ca.file" };
 const ETCD: Peer = Peer { name: "server", trust_settings: ETCD_CA_FILE };
 const ETCD_CA_FILE: &str = "highwater.etcd.ca.file";
 
@@ -119,6 +120,12 @@ impl ClientTls {
     /// For an object store.
     pub fn for_store(authorities: Vec<CertificateDer<'static>>) -> Self {
         Self::for_peer(&NoSettings, STORE, None, Trust::of(authorities), true)
+            .expect("the default settings are valid")
+    }
+
+    pub fn for_postgres(authorities: Vec<CertificateDer<'static>>, mode: SslMode) -> Self {
+        let verifies_host_name = mode != SslMode::VerifyCa;
+        Self::for_peer(&NoSettings, POSTGRES, None, Trust::of(authorities), verifies_host_name)
             .expect("the default settings are valid")
     }
 

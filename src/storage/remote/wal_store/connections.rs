@@ -5,11 +5,12 @@
 
 use std::error::Error as _;
 use std::future::poll_fn;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use highwater_config::{PostgresUrl, WalStoreSettings};
+use highwater_config::{PostgresUrl, SslMode, WalStoreSettings};
 use highwater_env::{self as env, Clock};
 use highwater_security::tls::{ClientTls, system_authorities};
 use parking_lot::Mutex;
@@ -17,7 +18,6 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row};
@@ -82,20 +82,14 @@ impl Connections {
     ) -> Result<Arc<Self>, StoreError> {
         let mut login = Config::new();
         // The stream has TLS already.
-        login.user(&url.user).dbname(&url.database).ssl_mode(SslMode::Disable);
+        login.ssl_mode(tokio_postgres::config::SslMode::Disable);
+        login.user(&url.user).dbname(&url.database);
         login.application_name("highwater");
         settings.password.iter().for_each(|password| _ = login.password(password));
-        let authorities = || match &settings.ca_file {
-            Some(path) => read_authorities(path).map_err(|cause| {
-                StoreError::Rejected(format!("cannot use {}: {cause}", path.display()))
-            }),
-            None => Ok(system_authorities()),
-        };
-        let tls = url.uses_tls.then(authorities).transpose()?;
         Ok(Arc::new(Self {
             servers: url.servers.clone(),
             login,
-            tls: tls.map(|authorities| ClientTls::for_store(authorities).config),
+            tls: tls_config(url.ssl_mode, settings.ca_file.as_deref())?,
             clock,
             preferred: AtomicUsize::new(0),
             idle: Mutex::default(),
@@ -219,9 +213,8 @@ impl Connections {
         match TlsConnector::from(Arc::clone(tls)).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                Err(StoreError::Rejected(format!(
-                    "{error}; check the host name and highwater.wal.store.ca.file"
-                )))
+                let cause = ClientTls::root_cause(&error);
+                Err(StoreError::Rejected(cause.unwrap_or_else(|| error.to_string())))
             }
             Err(error) => Err(unavailable(error)),
         }
@@ -263,6 +256,26 @@ impl Drop for Connection {
     fn drop(&mut self) {
         self.task.abort();
     }
+}
+
+/// Blocks to read certificates.
+fn tls_config(
+    mode: SslMode,
+    ca_file: Option<&Path>,
+) -> Result<Option<Arc<rustls::ClientConfig>>, StoreError> {
+    let authorities = match (mode, ca_file) {
+        (SslMode::Disable, _) => return Ok(None),
+        (_, Some(path)) => read_authorities(path).map_err(|cause| {
+            StoreError::Rejected(format!("cannot use {}: {cause}", path.display()))
+        })?,
+        (SslMode::VerifyFull, None) => system_authorities(),
+        // Anybody can get a certificate from one of the system's authorities.
+        (SslMode::VerifyCa, None) => {
+            let reason = "sslmode=verify-ca needs highwater.wal.store.ca.file";
+            return Err(StoreError::Rejected(reason.to_owned()));
+        }
+    };
+    Ok(Some(ClientTls::for_postgres(authorities, mode).config))
 }
 
 fn classify(error: tokio_postgres::Error) -> StoreError {

@@ -34,6 +34,21 @@ const CREATE: &str = "
         format integer NOT NULL, id bigint NOT NULL, owner text NOT NULL, read_at timestamptz
     )";
 
+/// The TOAST table has every object above 2 KB. With an option of its own, it inherits none.
+const TUNE_VACUUM: &str = "
+    DO $$ BEGIN
+        IF EXISTS (
+            SELECT FROM pg_class wal JOIN pg_class toast ON toast.oid = wal.reltoastrelid
+            WHERE wal.oid = 'highwater_wal'::regclass AND pg_has_role(wal.relowner, 'USAGE')
+                AND toast.reloptions::text NOT LIKE '%autovacuum%'
+        ) THEN
+            ALTER TABLE highwater_wal SET (
+                toast.autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_threshold = 1000,
+                toast.autovacuum_vacuum_cost_delay = 0
+            );
+        END IF;
+    END $$";
+
 const DESCRIBE_SERVER: &str = "
     SELECT to_regclass('highwater_marker') IS NOT NULL,
         coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
@@ -108,6 +123,7 @@ impl Backend for Postgres {
             if !has_tables(&connections).await? {
                 connections.execute_all(CREATE).await?;
             }
+            connections.execute_all(TUNE_VACUUM).await?;
             let id = id.cast_signed();
             let values =
                 [(&FORMAT as _, Type::INT4), (&id as _, Type::INT8), (&owner as _, Type::TEXT)];
