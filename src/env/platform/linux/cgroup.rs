@@ -2,9 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-/// The mount point and the limit file of cgroup v1 and v2.
-const HIERARCHIES: [(&str, &str); 2] =
-    [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")];
+/// The mount points and the limit files of cgroup v1 and v2. Above `memory.high`, which systemd's
+/// `MemoryHigh=` sets, a process is throttled until it has freed memory.
+const HIERARCHIES: [(&str, &str); 3] = [
+    ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ("/sys/fs/cgroup", "memory.max"),
+    ("/sys/fs/cgroup", "memory.high"),
+];
 
 /// Returns the lowest limit of the cgroup and its ancestors.
 pub(super) fn memory_limit() -> Option<u64> {
