@@ -27,9 +27,6 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.15"
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
@@ -44,6 +41,10 @@ jobs:
         with:
           node-version: 26
       - uses: mamba-org/setup-micromamba@v2
+      # actions/setup-python has no builds for Debian.
+      - run: |
+          micromamba create --yes --prefix /opt/python --override-channels --channel conda-forge python=3.15
+          echo /opt/python/bin >> "$GITHUB_PATH"
       - run: bash .ci/run
 
   macos:
@@ -52,7 +53,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.100
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
       - run: packaging/build-release --profile dev --without crates
