@@ -13,7 +13,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Bound, Deref, DerefMut};
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
@@ -51,10 +50,6 @@ pub(super) struct Ledger {
     /// Notified when the whole budget is too full for a request that does not wait.
     refused: Notify,
 }
-
-// No caller's code runs between two changes that belong together.
-impl UnwindSafe for Ledger {}
-impl RefUnwindSafe for Ledger {}
 
 /// The bytes held by one permit.
 #[derive(Debug, Default)]

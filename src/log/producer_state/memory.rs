@@ -12,7 +12,6 @@
 //! broker runs the eviction, since only it can reach all logs.
 
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
@@ -38,7 +37,7 @@ const TRIM_STEP_BYTES: usize = 16 << 10;
 /// The pool for producer state, with its eviction trigger and metrics.
 pub struct ProducerMemory {
     pool: Arc<ByteBudget>,
-    schedule_eviction: OnceLock<AssertUnwindSafe<Box<dyn Fn() + Send + Sync>>>,
+    schedule_eviction: OnceLock<Box<dyn Fn() + Send + Sync>>,
     is_eviction_scheduled: AtomicBool,
     /// Producers evicted before they expired, counted once per partition.
     pub evicted: Counter,
@@ -71,7 +70,7 @@ impl ProducerMemory {
     /// Registers `schedule`, which is called under a log's lock when an eviction becomes due. It is
     /// not called again until [`ProducerMemory::finish_eviction`] has returned false.
     pub fn on_pressure(&self, schedule: impl Fn() + Send + Sync + 'static) {
-        self.schedule_eviction.get_or_init(|| AssertUnwindSafe(Box::new(schedule)));
+        self.schedule_eviction.get_or_init(|| Box::new(schedule));
     }
 
     /// Starts the census for an eviction that brings the pool down to five eighths.
@@ -124,7 +123,7 @@ impl ProducerMemory {
             && let Some(schedule) = self.schedule_eviction.get()
             && !self.is_eviction_scheduled.swap(true, Ordering::SeqCst)
         {
-            (schedule.0)();
+            schedule();
         }
     }
 }
