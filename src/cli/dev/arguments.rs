@@ -47,7 +47,8 @@ pub(crate) struct DevArguments {
     /// an archive of `highwater backup`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["brokers", "advertise"])]
     pub(super) from_dir: Option<PathBuf>,
-    /// Advertise only the APIs and versions of this release of Kafka, such as 2.8
+    /// Advertise only the APIs and versions of this release of Kafka, such as 2.8, and use Kafka's
+    /// defaults
     #[arg(long, value_name = "RELEASE")]
     as_version: Option<String>,
     /// Serve TLS with generated certificates

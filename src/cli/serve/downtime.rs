@@ -33,3 +33,31 @@ fn last_write(files: &dyn FileSystem, directory: &Path) -> Option<Timestamp> {
     let stats = files_only.filter_map(|entry| files.stat(&directory.join(entry.name)).ok()?);
     stats.map(|stat| stat.modified).max()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use highwater_config::{Sources, load};
+    use highwater_env::{Disk, ManualClock, OpenMode};
+
+    use super::*;
+
+    const WRITTEN_MS: i64 = 1_700_000_000_000;
+    const DAY_MS: i64 = 86_400_000;
+
+    #[test]
+    fn only_a_downtime_of_up_to_a_week_counts_at_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = Disk.open(&directory.path().join("checkpoint"), OpenMode::CreateNew).unwrap();
+        file.set_modified(Timestamp::new(WRITTEN_MS)).unwrap();
+        let flags = vec![("log.dirs".to_owned(), directory.path().display().to_string())];
+        let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+        for (idle_days, counted_days) in [(0, 0), (7, 7), (8, 0), (365, 0)] {
+            let clock = ManualClock::new(Timestamp::new(WRITTEN_MS + idle_days * DAY_MS));
+            let env = Env { clock: Arc::new(clock), ..Env::system() };
+            distrust_if_long(&env, &settings);
+            assert_eq!(env.clock.expiry_time().get(), WRITTEN_MS + counted_days * DAY_MS);
+        }
+    }
+}

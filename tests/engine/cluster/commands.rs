@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use highwater_metadata::ConfigResource;
+
 use super::failover::produce_transactions;
 use super::{Cluster, SHORT_LOG, empty_node};
 use crate::support::contents::snapshot_directory;
@@ -173,7 +175,7 @@ fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
 }
 
 #[test]
-fn an_export_and_a_recovery_from_an_older_store_skip_the_producer_ids_that_were_issued_later() {
+fn an_export_and_a_recovery_from_an_older_store_skip_the_ids_that_were_issued_later() {
     let cluster = Cluster::new(&[]);
     let mut leader = cluster.start();
     leader.create(&[]);
@@ -181,13 +183,22 @@ fn an_export_and_a_recovery_from_an_older_store_skip_the_producer_ids_that_were_
     let entries = cluster.objects("meta/");
     let issued = new_producer_id(&leader);
     assert_ne!(new_producer_id(&exported), issued);
+    assert!(!skips_schema_ids(&leader) && skips_schema_ids(&exported));
 
     leader.stop_without_summary();
     let later = cluster.objects("meta/").into_iter().filter(|entry| !entries.contains(entry));
     later.for_each(|entry| fs::remove_file(entry).unwrap());
     cluster.etcd.restore(&Default::default());
     cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
-    assert_ne!(new_producer_id(&cluster.replace(&leader)), issued);
+    let recovered = cluster.replace(&leader);
+    assert_ne!(new_producer_id(&recovered), issued);
+    assert!(skips_schema_ids(&recovered));
+}
+
+fn skips_schema_ids(node: &Node) -> bool {
+    let image = node.broker().metadata.image();
+    let defaults = image.configs.get(&ConfigResource::ClusterDefault);
+    defaults.is_some_and(|defaults| defaults.contains_key("highwater.schema.id.gap"))
 }
 
 #[test]
