@@ -55,7 +55,7 @@ async fn acls_are_created_listed_explained_and_deleted() {
 async fn an_explanation_applies_the_rules_for_dead_letters() {
     let broker =
         TestBroker::start_with_flags(&[AUTHORIZER, ("super.users", "User:ANONYMOUS")]).await;
-    let create = "topic create dead --config highwater.dead.letter.sources=orders";
+    let create = "topic create dead --set highwater.dead.letter.sources=orders";
     run_added(&broker, create).await.unwrap();
     let ok = async |words: &str| run(&broker, words).await.unwrap();
     let read = "--principal User:bi --operation read";
