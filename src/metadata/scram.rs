@@ -92,13 +92,17 @@ impl Image {
     /// that a user has requested for another owner, because it has received their secrets.
     pub fn plan_token_removals(&self, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
         let mut deleted = HashSet::new();
+        let mut removals = BTreeMap::<&str, usize>::new();
         for record in records {
             if let MetadataRecord::Opaque(change) = record
                 && let Some(OpaqueKey::Scram(name, _)) = &change.key
                 && change.removes
-                && self.mechanism_count(name) == 1
             {
-                deleted.insert(Principal::user(name.clone()));
+                let removed = removals.entry(name.as_str()).or_default();
+                *removed += 1;
+                if *removed == self.mechanism_count(name) {
+                    deleted.insert(Principal::user(name.clone()));
+                }
             }
         }
         if deleted.is_empty() {

@@ -138,8 +138,7 @@ async fn delete(arguments: &DeleteArguments) -> Result<(), CommandError> {
     let current = credentials(&mut store, &arguments.name).await?.into_iter();
     let changes: Vec<_> =
         current.map(|(mechanism, _)| CredentialChange::Delete(mechanism)).collect();
-    let tokens = store.count_tokens(&arguments.name).await;
-    store.alter(&arguments.name, &changes).await?;
+    let tokens = store.delete(&arguments.name, &changes).await?;
     if tokens > 0 {
         let tokens = format_count(tokens as u64, "delegation token");
         note(&format!("the user still owns {tokens}; remove each with `highwater token expire`"));

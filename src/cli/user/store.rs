@@ -9,7 +9,6 @@ use highwater_config::ALLOW_UNENFORCED_ACLS;
 use highwater_env::Env;
 use highwater_kafka_client::{Cluster, CredentialChange, Route, ScramUsers};
 use highwater_metadata::records::{scram, scram_supported};
-use highwater_security::sasl::DelegationToken;
 use highwater_security::sasl::scram::{Credentials, ScramMechanism};
 
 use crate::connect::ConnectionArguments;
@@ -86,36 +85,44 @@ impl UserStore {
         Ok(names.filter(|found| name.is_none_or(|name| name == *found)).map(describe).collect())
     }
 
-    /// The delegation tokens that a user owns, as far as the caller may list them.
-    pub(super) async fn count_tokens(&mut self, name: &str) -> usize {
-        let is_owner = |token: &DelegationToken| token.owner.name() == name;
-        match self {
-            Self::Running(cluster) => {
-                let tokens =
-                    cluster.on(Route::Any, async |client| client.describe_tokens(&[]).await).await;
-                tokens.iter().flatten().filter(|(token, _)| is_owner(token)).count()
-            }
-            Self::Stopped(node) => node.image().tokens().filter(is_owner).count(),
-        }
-    }
-
-    /// A cluster takes the changes one by one.
     pub(super) async fn alter(
         self,
         name: &str,
         changes: &[CredentialChange],
     ) -> Result<(), CommandError> {
+        match self {
+            Self::Running(mut cluster) => alter_running(&mut cluster, name, changes).await,
+            Self::Stopped(node) => alter_stopped(*node, name, changes),
+        }
+    }
+
+    /// Returns how many delegation tokens the user still owns, as far as the caller may list them.
+    /// Kafka keeps those.
+    pub(super) async fn delete(
+        self,
+        name: &str,
+        changes: &[CredentialChange],
+    ) -> Result<usize, CommandError> {
         let mut cluster = match self {
             Self::Running(cluster) => cluster,
-            Self::Stopped(node) => return alter_stopped(*node, name, changes),
+            Self::Stopped(node) => return alter_stopped(*node, name, changes).map(|()| 0),
         };
-        for change in changes {
-            cluster
-                .on(Route::Controller, async |client| client.alter_user(name, change).await)
-                .await?;
-        }
-        Ok(())
+        alter_running(&mut cluster, name, changes).await?;
+        let tokens = cluster.on(Route::Any, async |client| client.describe_tokens(&[]).await).await;
+        Ok(tokens.iter().flatten().filter(|(token, _)| token.owner.name() == name).count())
     }
+}
+
+/// A cluster takes the changes one by one.
+async fn alter_running(
+    cluster: &mut Cluster,
+    name: &str,
+    changes: &[CredentialChange],
+) -> Result<(), CommandError> {
+    for change in changes {
+        cluster.on(Route::Controller, async |client| client.alter_user(name, change).await).await?;
+    }
+    Ok(())
 }
 
 /// Opens the metadata log as a startup does, which formats new directories. The partitions are not
@@ -129,7 +136,8 @@ fn alter_stopped(
         CredentialChange::Set(password) => password.for_user(name).map(|user| scram::upsert(&user)),
         CredentialChange::Delete(mechanism) => Ok(scram::remove(name, *mechanism)),
     });
-    let records = records.collect::<Result<_, _>>().map_err(failed)?;
+    let mut records = records.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    records.extend(node.image().plan_token_removals(&records));
     require_all_directories(&node)?;
     let claimed = node.claim(&Env::system()).map_err(failed)?;
     if !scram_supported(claimed.metadata.image().metadata_version()) {

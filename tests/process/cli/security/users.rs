@@ -111,3 +111,26 @@ fn kafka_configs_sets_credentials_and_hides_the_password_in_its_errors() {
     shell.fail(&add("SCRAM-SHA-256=[iterations=1,password=a-secret]"), "UnacceptableCredential");
     shell.fail(&add("SCRAM-SHA-256=[pasword=a-secret]"), "Invalid credential property");
 }
+
+#[test]
+fn a_deleted_user_loses_its_tokens_on_a_running_and_on_a_stopped_node() {
+    let broker = TestBroker::builder().user("admin", "admin-secret");
+    let broker = broker.set("delegation.token.secret.key", "secret").start().unwrap();
+    let shell = Shell::to(&broker);
+    let login = format!("--command-config {}", broker.command_config().unwrap().display());
+    for name in ["bob", "eve"] {
+        shell.succeed(&format!("HIGHWATER_NEW_PASSWORD=one highwater user create {name} {login}"));
+        shell.succeed(&format!("highwater token create --owner User:{name} {login}"));
+    }
+    let deleted = shell.succeed(&format!("highwater user delete bob {login} 2>&1"));
+    assert!(!deleted.contains("still owns"), "{deleted}");
+    let listed = shell.succeed(&format!("highwater token list {login}"));
+    assert!(listed.contains("eve") && !listed.contains("User:bob"), "{listed}");
+
+    broker.stop().unwrap();
+    let directory = broker.data_dir().display();
+    Shell::offline().succeed(&format!("highwater user delete eve --data-dir {directory}"));
+    broker.restart().unwrap();
+    let listed = shell.succeed(&format!("highwater token list {login}"));
+    assert!(!listed.contains("User:eve"), "{listed}");
+}
