@@ -19,6 +19,10 @@ const WORKER_THREADS: usize = 2;
 /// How long a crash waits for the broker's threads to exit. They need milliseconds.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long a jump of the clock waits for holds. Only a fault delays them for long, and the
+/// periodic check then applies retention.
+const HOLDS_TIMEOUT: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
 pub(super) struct Run {
     hosted: Hosted,
@@ -81,7 +85,13 @@ impl Run {
         // A shard fires its due timers before any command. Group shards need no command from here,
         // because only later commands can observe them.
         self.call(|broker| async move { drop(broker.open_transactions().await) });
-        self.call_blocking(|broker| broker.run_expiration());
+        // Retention would delete records whose holds a startup or an adoption has yet to restore.
+        let has_holds = self.call(|broker| async move {
+            broker.env.clock.timeout(HOLDS_TIMEOUT, broker.wait_for_holds()).await.is_ok()
+        });
+        if has_holds {
+            self.call_blocking(|broker| broker.run_expiration());
+        }
     }
 
     /// The other brokers take over once its lease has expired.

@@ -101,8 +101,6 @@ fn a_delayed_job_is_held_across_a_crash_until_a_week_after_its_delay() {
         broker.advance_clock(5 * DAY + DAY / 2);
         broker.crash().unwrap();
         broker.restart().unwrap();
-        // This waits until the broker has restored its holds, and deletes nothing.
-        cli(&broker, "topic trim t --before 0 --execute").unwrap();
         for _ in 0..=days_after_delay {
             broker.advance_clock(DAY);
         }
