@@ -250,12 +250,7 @@ impl ChangePlanner<'_> {
         };
         let current_overrides = self.image.overrides(&resource);
         let after = apply_change(&current_overrides, change, config::table::broker)?;
-        let validated = validate_broker_overrides(self.configs.layers().statics, scope, &after);
-        if matches!(validated, Err(config::InvalidBrokerOverride::OneBrokerOnly(_))) {
-            // Naming a broker would not help with a setting that needs a restart.
-            reject_restart_only(&current_overrides, &after)?;
-        }
-        validated?;
+        validate_broker_overrides(self.configs.layers().statics, scope, &after)?;
         validate_tls_changes(scope, &current_overrides, &after)?;
         reject_restart_only(&current_overrides, &after)?;
         validate_changes(self.configs.layers(), &current_overrides, &after)?;

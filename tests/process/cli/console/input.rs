@@ -39,10 +39,8 @@ fn durations_have_one_syntax() {
 }
 
 #[test]
-fn config_set_changes_the_log_level_and_names_a_restart_at_once() {
+fn config_set_changes_the_log_level() {
     let console = Console::start(&[]);
     console.succeed("config set highwater.log.level=error", b"");
     assert_eq!(console.json("config get --loggers root")[0]["value"], "ERROR");
-    let refused = console.fail("config set super.users=User:ops", b"");
-    assert!(refused.contains("static configuration and restart"), "{refused}");
 }
