@@ -185,7 +185,8 @@ def start_broker(
     (work / "backups").mkdir()
     (work / time.strftime("backups/highwater-%Y%m%dT%H%M%S.000Z.tar.zst", time.gmtime())).touch()
     mirror = work / "source.properties"
-    mirror.write_text(f"bootstrap.servers=127.0.0.1:{unused_port()}\ntopics.include=none\n")
+    selection = "topics.include=none\ntopics.exclude=_schemas\n"
+    mirror.write_text(f"bootstrap.servers=127.0.0.1:{unused_port()}\n{selection}")
     # Only a broker with a TLS listener has the certificate metrics.
     options = [
         "--listen=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",

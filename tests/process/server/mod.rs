@@ -134,16 +134,29 @@ fn sigterm_exits_with_0_and_writes_the_clean_shutdown_marker() {
 fn a_second_signal_abandons_the_clean_shutdown() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
-    // Unread responses delay the shutdown.
+    // A response that has begun, and is not read to its end, delays the shutdown.
     let mut stream = TcpStream::connect(process.address()).unwrap();
-    stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
-    while stream.write_all(&API_VERSIONS_REQUEST.repeat(1000)).is_ok() {}
+    stream.write_all(&request_beyond_socket_buffers()).unwrap();
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).unwrap();
+    assert!(u32::from_be_bytes(length) > 12_000_000);
     process.signal(libc::SIGTERM);
     // The listener closes when the first signal has been handled.
     while TcpStream::connect(process.address()).is_ok() {}
     assert_eq!(process.terminate_repeatedly(), Some(1));
     assert!(!has_clean_shutdown_marker(directory.path()));
     drop(stream);
+}
+
+/// Metadata v1 for 400 invalid names of 32,000 bytes, which the response repeats.
+fn request_beyond_socket_buffers() -> Vec<u8> {
+    let mut request = vec![0, 3, 0, 1, 0, 0, 0, 7, 0xff, 0xff];
+    request.extend(400_u32.to_be_bytes());
+    for number in 0..400 {
+        request.extend(32_000_u16.to_be_bytes());
+        request.extend(format!("{number:032000}").bytes());
+    }
+    [&(request.len() as u32).to_be_bytes()[..], &request].concat()
 }
 
 /// With so few descriptors, `accept` fails before the broker reaches its connection limit.
