@@ -117,6 +117,24 @@ impl Node {
         self.restart().unwrap();
     }
 
+    /// The batches in the segment files of a partition such as `t-0`, in order.
+    pub(super) fn stored_batches(&self, partition: &str) -> Vec<bytes::Bytes> {
+        let entries = std::fs::read_dir(self.directory.path().join(partition));
+        let mut paths =
+            Vec::from_iter(entries.into_iter().flatten().map(|entry| entry.unwrap().path()));
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+        paths.sort();
+        let mut batches = Vec::new();
+        for path in paths {
+            let mut rest = bytes::Bytes::from(std::fs::read(path).unwrap());
+            while !rest.is_empty() {
+                let length = u32::from_be_bytes(rest[8..12].try_into().unwrap());
+                batches.push(rest.split_to(12 + length as usize));
+            }
+        }
+        batches
+    }
+
     /// Returns an archive of the broker.
     pub(super) fn back_up(&self) -> PathBuf {
         let archive = self.files.path().join("backup.tar.zst");
