@@ -5,8 +5,13 @@ use std::sync::Arc;
 
 use highwater_broker::session::{Caller, ListenerId, SessionFactory};
 use highwater_env::{Env, ManualClock};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use kafka_protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
 use serde_json::json;
 
 use crate::broker::TestBroker;
@@ -19,6 +24,7 @@ use crate::pipelining::topic_name;
 use crate::records::batch;
 use crate::{operator, streams_groups};
 
+const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 9;
 const NO_OFFSET: i64 = -1;
 const MINUTE_MS: i64 = 60_000;
@@ -86,6 +92,21 @@ async fn join(member: &mut Member) {
     member.join().await;
     member.await_join().await;
     assert_eq!(member.sync(&[]).await.error_code, 0);
+}
+
+/// Commits offset 1 in the first partition of `t`, and returns the error code.
+async fn commit(peer: &mut Peer, group: &str, member: &str, generation: i32) -> i16 {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("t"))
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text(member))
+        .with_generation_id_or_member_epoch(generation)
+        .with_topics(vec![topic]);
+    let response: OffsetCommitResponse = call(peer, OFFSET_COMMIT, 9, &request).await;
+    response.topics[0].partitions[0].error_code
 }
 
 /// The offsets of the first two partitions of `t`.
@@ -165,6 +186,47 @@ async fn a_new_topic_that_matches_a_regular_expression_starts_at_its_beginning()
     consumer.send_heartbeat().await;
     assert_eq!(fixture.offsets("g").await, [0, 0]);
     fixture.session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_leaves_before_it_notices_a_matching_topic_keeps_the_place_of_its_group() {
+    let mut fixture = Fixture::start(&[]).await;
+    let mut consumer = Consumer::new(fixture.session.broker.address, "g", 1).await;
+    let request = consumer.join_request(&[]).with_subscribed_topic_regex(Some(text("t.*")));
+    consumer.send(&request).await;
+    fixture.run("topic create t --partitions 2").await;
+    let leave = consumer.heartbeat().with_member_epoch(-1);
+    assert_eq!(consumer.send(&leave).await.error_code, 0);
+    assert_eq!(fixture.offsets("g").await, [0, 0]);
+    fixture.session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_commit_of_a_member_covers_the_partitions_that_are_still_empty() {
+    for (settings, is_empty, start) in
+        [(&[][..], true, 0), (&[], false, NO_OFFSET), (&[KAFKA_DEFAULTS], true, NO_OFFSET)]
+    {
+        let mut fixture = Fixture::start(settings).await;
+        fixture.run("topic create t --partitions 2").await;
+        if !is_empty {
+            fixture.session.produce("t", 1, batch(&[b"old"])).await;
+        }
+        let mut classic = fixture.join_classic("classic").await;
+        let mut consumer = Consumer::new(fixture.session.broker.address, "consumer", 1).await;
+        consumer.join(&["t"]).await;
+        assert_ne!(commit(&mut classic.peer, "classic", "stranger", classic.generation).await, 0);
+        assert_eq!(fixture.offsets("classic").await, [NO_OFFSET; 2]);
+
+        assert_eq!(commit(&mut classic.peer, "classic", &classic.id, classic.generation).await, 0);
+        assert_eq!(commit(&mut consumer.peer, "consumer", &consumer.id, consumer.epoch).await, 0);
+        commit_one(&mut fixture.session, "simple", "t").await;
+        fixture.session.produce("t", 1, batch(&[b"new"])).await;
+        let mut fixture = fixture.restart().await;
+        assert_eq!(fixture.offsets("classic").await, [1, start]);
+        assert_eq!(fixture.offsets("consumer").await, [1, start]);
+        assert_eq!(fixture.offsets("simple").await, [1, NO_OFFSET]);
+        fixture.session.broker.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

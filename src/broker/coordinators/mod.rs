@@ -12,9 +12,10 @@
 //! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
 //!   connects it with the other brokers of a cluster, by `share_messages`.
 //! - `producer_ids` allocates producer ids.
-//! - `backlog` reads the high watermarks for lag.
+//! - `backlog` reads the high watermarks for lag, and for `empty_partitions`.
 
 mod backlog;
+mod empty_partitions;
 mod forwarding;
 mod group_lag;
 mod group_metrics;

@@ -54,6 +54,7 @@ pub use self::data::fetch::FetchOptions;
 pub use self::data::offsets::{OffsetLookup, RecordDeletion};
 pub use self::data::produce::{ProduceOptions, ProduceRequestError};
 pub use self::groups::GroupRequestError;
+use self::groups::empty_partitions::CheckedTopics;
 use self::groups::late_subscription::Presence;
 pub use self::groups::share::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
@@ -114,6 +115,7 @@ struct Inner {
     commit_lines: parking_lot::Mutex<audit::CommitLines>,
     refusals: Arc<Refusals>,
     presence: Presence,
+    checked_topics: CheckedTopics,
 }
 
 impl Session {
@@ -132,6 +134,7 @@ impl Session {
             commit_lines: Default::default(),
             refusals,
             presence,
+            checked_topics: CheckedTopics::default(),
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

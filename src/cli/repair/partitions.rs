@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
-use highwater_broker::{Broker, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE};
+use highwater_broker::{
+    Broker, CONSUMER_OFFSETS, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE,
+};
 use highwater_env::{Env, Overlay};
 use highwater_log::SKIPPED_OFFSETS;
 use highwater_log::repair::{LostFirings, Survey, survey};
@@ -200,7 +202,7 @@ impl Repair<'_> {
         found: &Survey,
     ) -> Result<(), CommandError> {
         if !found.lost_offsets().is_empty() {
-            self.warn_of_lost_queue_state(&log.name)?;
+            self.warn_of_lost_positions(&log.name)?;
         }
         let gap =
             if broker.partitions.is_of_lost_directory(&log.name) { SKIPPED_OFFSETS } else { 0 };
@@ -241,14 +243,18 @@ impl Repair<'_> {
         }
     }
 
-    fn warn_of_lost_queue_state(&mut self, log: &TopicPartition) -> Result<(), CommandError> {
-        if log.topic.as_str() != SHARE_GROUP_STATE {
-            return Ok(());
+    fn warn_of_lost_positions(&mut self, log: &TopicPartition) -> Result<(), CommandError> {
+        match log.topic.as_str() {
+            SHARE_GROUP_STATE => self.print_line(
+                "  queues may deliver records again, from the log start if their start offset is lost: \
+                 check them with `highwater queue describe` before their workers start",
+            ),
+            CONSUMER_OFFSETS => self.print_line(
+                "  a group that loses its offset skips records unless its auto.offset.reset is earliest: \
+                 check the groups with `highwater group describe` before their consumers start",
+            ),
+            _ => Ok(()),
         }
-        self.print_line(
-            "  queues may deliver records again, from the log start if their start offset is lost: \
-             check them with `highwater queue describe` before their workers start",
-        )
     }
 
     fn print_missing_strategy(&mut self) -> Result<(), CommandError> {
@@ -338,7 +344,7 @@ impl Repair<'_> {
         broker: &Broker,
     ) -> Result<(), CommandError> {
         self.begin_log(&log.path)?;
-        self.warn_of_lost_queue_state(&log.name)?;
+        self.warn_of_lost_positions(&log.name)?;
         let known = log.known_end;
         let mut next = self.arguments.next_offset.map_or(known, Offset::new);
         if next < known {

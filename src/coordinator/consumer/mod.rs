@@ -41,7 +41,7 @@ pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
 pub(super) use metadata_updates::image_changed;
 pub(super) use replay::apply;
-pub(super) use subscription::may_match_patterns;
+pub(super) use subscription::{has_outdated_patterns, match_new_topics, may_match_patterns};
 
 /// Records the current topics and starts the timers of every consumer group after a load.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {

@@ -44,6 +44,25 @@ pub(crate) fn may_match_patterns(
         || group.is_some_and(|group| are_patterns_due(shard, group, now))
 }
 
+/// True if topics have changed since the regular expressions of the group were resolved.
+pub(crate) fn has_outdated_patterns(shard: &Groups, hard: &GroupsHard, group: &str) -> bool {
+    let last =
+        consumer_group(hard, group).and_then(|group| group.resolved_patterns.values().next());
+    last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
+}
+
+/// Precedes the removal of a member, whose expression may go with it. The group then still starts
+/// at the beginning of the topics that were created under that subscription.
+pub(crate) fn match_new_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
+    if shard.settings.starts_new_partitions
+        && has_outdated_patterns(shard, turn.hard(), id.as_str())
+        && let Some(group) = consumer_group(turn.hard(), id.as_str())
+    {
+        let patterns = group.patterns().map(str::to_owned).collect();
+        epoch::resolve_patterns(shard, turn, id, patterns);
+    }
+}
+
 /// Rejects a regular expression that is invalid or too expensive. One that a member already
 /// subscribes to is not checked again.
 pub(super) fn check_pattern(

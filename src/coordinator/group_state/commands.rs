@@ -19,6 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::consumer::partitions::TopicIdPartition;
 use crate::transactions::TransactionError;
 use crate::{GroupId, TransactionalId};
 
@@ -78,6 +79,8 @@ pub enum GroupCommand {
         /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
         require_stable: bool,
     },
+    /// Commits offset 0 in those of these partitions in which the group has no offset.
+    StartAtBeginning { group: GroupId, partitions: Vec<TopicIdPartition> },
     /// OffsetDelete. The caller has removed unknown partitions.
     DeleteOffsets(OffsetDeleteRequest),
     /// DeleteGroups for one group.
@@ -120,6 +123,7 @@ impl GroupCommand {
             Self::FetchOffsets { group, .. } => &group.group_id,
             Self::DeleteOffsets(request) => &request.group_id,
             Self::DeleteGroup(group)
+            | Self::StartAtBeginning { group, .. }
             | Self::DescribeClassic { group, .. }
             | Self::DescribeConsumer(group) => return Some(group.to_string().into()),
             Self::TransactionVerified { .. }
@@ -145,6 +149,7 @@ pub enum GroupReply {
     TransactionVerified,
     EndTransaction(Result<(), MarkerError>),
     FetchOffsets(OffsetFetchResponseGroup),
+    StartAtBeginning,
     DeleteOffsets(OffsetDeleteResponse),
     DeleteGroup(DeletableGroupResult),
     DescribeClassic(DescribedGroup),

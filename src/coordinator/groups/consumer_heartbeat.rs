@@ -8,7 +8,7 @@ use crate::consumer::heartbeat;
 use crate::group_state::consumer::member::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group_state::{Call, GroupReply, GroupTurn, Groups};
 use crate::machine::Token;
-use crate::{GroupId, migration};
+use crate::{GroupId, consumer, migration};
 
 pub(super) fn handle(
     shard: &mut Groups,
@@ -31,6 +31,9 @@ fn try_handle(
     let caller = heartbeat::identify(shard, turn, &group, call)?;
     if matches!(request.member_epoch, LEAVE_EPOCH | STATIC_LEAVE_EPOCH) {
         let leaving = heartbeat::leave(turn, &caller)?;
+        if leaving.is_some() {
+            consumer::match_new_topics(shard, turn, &group);
+        }
         migration::remove_members(shard, turn, &group, leaving.as_slice());
         return Ok(ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))

@@ -36,6 +36,7 @@ pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -
         | Command::Heartbeat(_)
         | Command::Leave(_)
         | Command::FetchOffsets { .. }
+        | Command::StartAtBeginning { .. }
         | Command::DeleteOffsets(_)
         | Command::DeleteGroup(_)
         | Command::DescribeClassic { .. }

@@ -17,6 +17,7 @@ mod tests;
 use bytes::Bytes;
 
 pub(super) use self::other_type::reply_for_other_type;
+use super::group_state::consumer::member::LEAVE_EPOCH;
 pub use super::group_state::consumer::seen_topics::TopicVisibility;
 pub use super::group_state::offsets::cleanup::OffsetKeeper;
 use super::group_state::with_group;
@@ -126,6 +127,10 @@ impl Groups {
                     token,
                 );
             }
+            Command::StartAtBeginning { group, partitions } => {
+                offsets::start_at_beginning(self, turn, &group, &partitions);
+                turn.respond(token, GroupReply::StartAtBeginning);
+            }
             Command::DeleteOffsets(request) => offsets::delete(self, turn, &request, token),
             Command::DeleteGroup(group) => offsets::delete_group(self, turn, &group, token),
             Command::DescribeClassic { version, group } => {
@@ -216,6 +221,11 @@ impl Machine for Groups {
 
     fn is_slow(&self, hard: &GroupsHard, command: &GroupCommand, now: Now) -> bool {
         match command {
+            GroupCommand::ConsumerHeartbeat(Call { request, .. })
+                if request.member_epoch == LEAVE_EPOCH =>
+            {
+                consumer::has_outdated_patterns(self, hard, &request.group_id)
+            }
             GroupCommand::ConsumerHeartbeat(Call { request, .. }) => {
                 let pattern = request.subscribed_topic_regex.as_deref();
                 consumer::may_match_patterns(self, hard, &request.group_id, pattern, now.wall)

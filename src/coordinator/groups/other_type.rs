@@ -39,6 +39,7 @@ pub(crate) fn reply_for_other_type(command: &GroupCommand) -> Option<GroupReply>
         | GroupCommand::Heartbeat(_)
         | GroupCommand::Leave(_)
         | GroupCommand::FetchOffsets { .. }
+        | GroupCommand::StartAtBeginning { .. }
         | GroupCommand::DeleteGroup(_)
         | GroupCommand::TransactionVerified { .. }
         | GroupCommand::EndTransaction(_)

@@ -44,7 +44,7 @@ pub(super) use delete_group::delete_group;
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
-pub(super) use new_partitions::start_newly_matched;
+pub(super) use new_partitions::{start_at_beginning, start_newly_matched};
 pub(super) use producer_expiry::expire_producers;
 pub use rewind::RecoveredEnds;
 pub(super) use rewind::rewind;

@@ -12,8 +12,9 @@ use highwater_metadata::{Image, NewPartitions, Topic};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::bulk_delete;
+use crate::group_state::consumer::partitions::TopicIdPartition;
 use crate::group_state::offsets::interest::Interest;
-use crate::group_state::{GroupTurn, Groups, GroupsHard, HardGroup};
+use crate::group_state::{GroupKind, GroupTurn, Groups, GroupsHard, HardGroup};
 use crate::records::{GroupRecord, OffsetCommitValue};
 use crate::{GroupId, REDRIVE_GROUP_PREFIX};
 
@@ -49,6 +50,28 @@ pub(crate) fn start_newly_matched(shard: &mut Groups, turn: &mut GroupTurn<'_>) 
     if !interests.is_empty() && shard.settings.starts_new_partitions {
         let grown = grown_topics(turn.image, 0);
         start_for(shard, turn, &interests, &grown, Evidence::Time);
+    }
+}
+
+/// Handles partitions that the broker has found empty after a commit of the group.
+pub(crate) fn start_at_beginning(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    partitions: &[TopicIdPartition],
+) {
+    let image = turn.image;
+    // The group may have been deleted since.
+    let kind = GroupKind::of(shard, turn.hard(), group.as_str());
+    if matches!(kind, Some(GroupKind::Simple) | None) {
+        return;
+    }
+    for id in partitions {
+        if let Some(topic) = image.topic_by_id(id.topic)
+            && !image.is_read_only(topic.name.as_str())
+        {
+            commit_beginning(shard, turn, group, topic, id.partition);
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Requests to the group coordinator: membership, committed offsets and group administration.
 
+pub(super) mod empty_partitions;
 pub(super) mod late_subscription;
 pub(super) mod share;
 pub(super) mod streams;
@@ -56,7 +57,15 @@ impl Session {
         let change = audit::group_change(&command);
         let caller = caller.unwrap_or_default();
         let awaited = self.awaited_partitions(&command);
+        let first_commit = self.first_commit(group, &command);
         let reply = self.broker().coordinators.group_call(self.reach(), group, command, caller);
+        if let Some(first_commit) = first_commit {
+            return Ok(Box::pin(async move {
+                let reply = reply.await?;
+                first_commit.start_empty_partitions(&reply).await;
+                Ok(reply)
+            }));
+        }
         if let Some(awaited) = awaited {
             return Ok(Box::pin(async move {
                 reply.await.map(|reply| awaited.start_at_beginning(reply))
@@ -109,6 +118,7 @@ impl Session {
             Command::DeleteOffsets(_) | Command::DeleteGroup(_) => on_group(Operation::Delete),
             Command::TransactionVerified { .. }
             | Command::EndTransaction(_)
+            | Command::StartAtBeginning { .. }
             | Command::List { .. }
             | Command::Overview => self.authorize(Operation::ClusterAction, Resource::CLUSTER),
         }

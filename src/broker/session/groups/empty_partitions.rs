@@ -1,0 +1,116 @@
+//! Commits offset 0 in the empty partitions of a topic when a member first commits in that topic.
+//!
+//! librdkafka commits only in partitions from which it has received a record. Without an offset,
+//! `latest` would skip the first records that arrive while such a partition has no owner. In an
+//! empty partition, `earliest` and `latest` agree.
+//!
+//! This waits for a commit, because a group that never commits relies on `auto.offset.reset`.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
+
+use highwater_coordinator::GroupId;
+use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_types::TopicId;
+use parking_lot::Mutex;
+
+use crate::session::Session;
+
+/// Beyond this, a session forgets them and checks each again.
+const CHECKED_TOPICS_MAX: usize = 1_024;
+
+/// The pairs of a group and a topic whose empty partitions a session has handled, as hashes.
+#[derive(Debug, Default)]
+pub(in crate::session) struct CheckedTopics {
+    hasher: RandomState,
+    hashes: Mutex<HashSet<u64>>,
+}
+
+impl CheckedTopics {
+    fn contains(&self, group: &str, topic: TopicId) -> bool {
+        self.hashes.lock().contains(&self.hasher.hash_one((group, topic)))
+    }
+
+    fn insert(&self, group: &str, topic: TopicId) {
+        let mut hashes = self.hashes.lock();
+        if hashes.len() == CHECKED_TOPICS_MAX {
+            hashes.clear();
+        }
+        hashes.insert(self.hasher.hash_one((group, topic)));
+    }
+}
+
+/// The first commit of a session's member in some topics.
+#[derive(Debug)]
+pub(super) struct FirstCommit {
+    session: Session,
+    group: GroupId,
+    topics: Vec<TopicId>,
+}
+
+impl Session {
+    /// Returns `None` unless `command` is such a commit.
+    pub(super) fn first_commit(&self, group: &str, command: &GroupCommand) -> Option<FirstCommit> {
+        let topics = match command {
+            GroupCommand::CommitOffsets(call)
+                if call.request.generation_id_or_member_epoch >= 0 =>
+            {
+                let names = call.request.topics.iter().map(|topic| topic.name.as_str());
+                self.unchecked_topics(group, names)
+            }
+            GroupCommand::CommitInTransaction(call)
+                if call.request.generation_id_or_member_epoch >= 0 =>
+            {
+                let names = call.request.topics.iter().map(|topic| topic.name.as_str());
+                self.unchecked_topics(group, names)
+            }
+            _ => return None,
+        };
+        if topics.is_empty() {
+            return None;
+        }
+        Some(FirstCommit { session: self.clone(), group: GroupId::new(group), topics })
+    }
+
+    fn unchecked_topics<'a>(
+        &self,
+        group: &str,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Vec<TopicId> {
+        let image = self.broker().metadata.image();
+        // The only partition of a topic is that of the commit.
+        let topics = names.filter_map(|name| image.topic(name));
+        let topics = topics.filter(|topic| topic.partitions.len() > 1).map(|topic| topic.id);
+        topics.filter(|topic| !self.inner.checked_topics.contains(group, *topic)).collect()
+    }
+}
+
+impl FirstCommit {
+    /// Runs before `reply` is sent. After a failure, the next commit tries again.
+    pub(super) async fn start_empty_partitions(self, reply: &GroupReply) {
+        let Self { session, group, topics } = self;
+        if !has_committed(reply) {
+            return;
+        }
+        let coordinators = &session.broker().coordinators;
+        if coordinators.start_empty_partitions(&group, topics.clone()).await {
+            for topic in topics {
+                session.inner.checked_topics.insert(group.as_str(), topic);
+            }
+        }
+    }
+}
+
+fn has_committed(reply: &GroupReply) -> bool {
+    match reply {
+        GroupReply::CommitOffsets(response) => {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.any(|partition| partition.error_code == 0)
+        }
+        GroupReply::CommitInTransaction(response) => {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.any(|partition| partition.error_code == 0)
+        }
+        _ => false,
+    }
+}
