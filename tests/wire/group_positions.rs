@@ -208,6 +208,10 @@ async fn the_first_commit_of_a_member_covers_the_partitions_that_are_still_empty
     {
         let mut fixture = Fixture::start(settings).await;
         fixture.run("topic create t --partitions 2").await;
+        let mut early = fixture.join_classic("early").await;
+        assert_eq!(commit(&mut early.peer, "early", &early.id, early.generation).await, 0);
+        assert_eq!(fixture.offsets("early").await, [1, NO_OFFSET], "it has consumed nothing");
+        fixture.session.produce("t", 0, batch(&[b"first"])).await;
         if !is_empty {
             fixture.session.produce("t", 1, batch(&[b"old"])).await;
         }

@@ -52,17 +52,24 @@ fn ends_of(image: &Image, topics: &[TopicId]) -> Vec<Position> {
     positions
 }
 
-/// Leaves out a partition whose end is unknown. Blocks.
+/// Leaves out a partition whose end is unknown, and a topic without any record, from which the
+/// group cannot have consumed. Blocks.
 fn empty_partitions(
     image: &Image,
     topics: &[TopicId],
     mut reader: BacklogReader<'_>,
 ) -> Vec<TopicIdPartition> {
     let mut empty = Vec::new();
-    for Position { topic: id, index, offset } in ends_of(image, topics) {
-        let backlog = image.topic_by_id(id).and_then(|topic| reader.read(topic, index, offset));
-        if backlog.is_some_and(|backlog| backlog.end == Offset::ZERO) {
-            empty.push(TopicIdPartition { topic: id, partition: index });
+    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        let mut of_topic = Vec::new();
+        for Position { index, offset, .. } in ends_of(image, &[topic.id]) {
+            let backlog = reader.read(topic, index, offset);
+            if backlog.is_some_and(|backlog| backlog.end == Offset::ZERO) {
+                of_topic.push(TopicIdPartition { topic: topic.id, partition: index });
+            }
+        }
+        if of_topic.len() < topic.partitions.len() {
+            empty.append(&mut of_topic);
         }
     }
     empty

@@ -383,6 +383,7 @@ async fn damaged_kafka_directories_are_fully_served_after_a_repair() {
         let before = snapshot_directory(golden.root());
         let (report, _) = run(Arc::new(Disk), &["repair", root]);
         assert!(report.contains("__consumer_offsets-0:"), "{report}");
+        assert!(report.contains("skips records unless its auto.offset.reset"), "{report}");
         assert!(snapshot_directory(golden.root()) == before);
 
         let all = ["repair", root, "--drop-damaged", "--recreate", "--execute"];

@@ -75,7 +75,9 @@ fn a_group_of_either_protocol_shows_its_members_and_lag() {
         );
         let lag = api.follow(&assignments[0]["lag"]);
         assert_eq!(fields(&lag, &["current_offset", "log_end_offset", "lag"]), json!([1, 10, 9]));
-        assert_eq!(api.get("~/consumer-groups/g/lags").ok()["data"], json!([lag]));
+        let of_empty = api.follow(&assignments[1]["lag"]);
+        assert_eq!(fields(&of_empty, &["current_offset", "lag"]), json!([0, 0]));
+        assert_eq!(api.get("~/consumer-groups/g/lags").ok()["data"], json!([lag, of_empty]));
         let summary = api.follow(&group["lag_summary"]);
         assert_eq!(fields(&summary, &["total_lag", "max_lag_client_id"]), json!([9, "reader"]));
         assert_eq!(api.follow(&summary["max_lag_consumer"]), consumer);
@@ -86,14 +88,14 @@ fn a_group_of_either_protocol_shows_its_members_and_lag() {
         });
         assert_eq!(api.get("/api/v1/groups").ok(), json!({ "total": 1, "groups": [listed] }));
         let partitions = api.get("/api/v1/groups/g").ok()["partitions"].take();
-        assert_eq!(column(&partitions, "lag"), json!([9, null]));
+        assert_eq!(column(&partitions, "lag"), json!([9, 0]));
         assert_eq!(partitions[1]["member_id"], consumer["consumer_id"]);
 
         let reset = json!({ "to": "earliest", "dry_run": false });
         assert_eq!(api.post("/api/v1/groups/g/reset-offsets", reset).error(), (409, 409));
         assert_eq!(api.delete("/api/v1/groups/g").error(), (409, 409));
         assert_eq!(api.delete("/api/v1/groups/g/offsets/a").error(), (409, 409));
-        assert_eq!(committed(&broker, "g"), [1]);
+        assert_eq!(committed(&broker, "g"), [1, 0]);
     }
 }
 

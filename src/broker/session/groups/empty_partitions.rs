@@ -55,14 +55,18 @@ impl Session {
             GroupCommand::CommitOffsets(call)
                 if call.request.generation_id_or_member_epoch >= 0 =>
             {
-                let names = call.request.topics.iter().map(|topic| topic.name.as_str());
-                self.unchecked_topics(group, names)
+                let consumed = call.request.topics.iter().filter(|topic| {
+                    topic.partitions.iter().any(|partition| partition.committed_offset > 0)
+                });
+                self.unchecked_topics(group, consumed.map(|topic| topic.name.as_str()))
             }
             GroupCommand::CommitInTransaction(call)
                 if call.request.generation_id_or_member_epoch >= 0 =>
             {
-                let names = call.request.topics.iter().map(|topic| topic.name.as_str());
-                self.unchecked_topics(group, names)
+                let consumed = call.request.topics.iter().filter(|topic| {
+                    topic.partitions.iter().any(|partition| partition.committed_offset > 0)
+                });
+                self.unchecked_topics(group, consumed.map(|topic| topic.name.as_str()))
             }
             _ => return None,
         };
