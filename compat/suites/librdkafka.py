@@ -143,7 +143,8 @@ def build_libraries():
     install_what_it_is_built_with()
     build_step(["npm", "pack", "--silent", f"{PACKAGE}@{VERSION}"], folder)
     build_step(["tar", "xzf", next(folder.glob("*.tgz"))], folder)
-    build_step(["./configure", "--disable-debug-symbols"], sources)
+    # Three tests need RapidJSON 1.1, which has an invalid template that nothing instantiates.
+    build_step(["./configure", "--disable-debug-symbols", "--CXXFLAGS=-Wno-template-body"], sources)
     build_step(["make", "-j2", "libs"], sources)
     return sources
 

@@ -103,6 +103,7 @@ class Junit(Suite):
         restart = "" if ":" in lab.options.broker else SOURCES / "broker"
         command = ["java", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+EnableDynamicAgentLoading",
                    *self.properties(server, name), f"-Daccept.restart={restart}", f"-Daccept.tsv={table}",
+                   f"-Daccept.kafka.defaults={','.join(on_kafka_defaults())}",
                    "-Daccept.traces=true", f"-Dlog4j2.configurationFile={SOURCES / 'log4j2.properties'}", "-cp", self.path,
                    "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--details=none",
                    "--config", f"junit.jupiter.execution.timeout.testtemplate.method.default={TEST_SECONDS} s",
@@ -176,6 +177,11 @@ class Control:
         if process is None or (process is not self and process.poll() is not None):
             self.server.process = None
             self.server.start()
+
+
+def on_kafka_defaults() -> list[str]:
+    lines = (SOURCES / "kafka-defaults.txt").read_text().splitlines()
+    return [line for line in lines if line and not line.startswith("#")]
 
 
 def methods(only, name):

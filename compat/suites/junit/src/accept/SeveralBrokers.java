@@ -34,9 +34,9 @@ public final class SeveralBrokers extends ExternalCluster {
     }
 
     @Override
-    void setUp() {
+    void setUp(Map<String, String> settings) {
         int size = config().numBrokers() == 1 ? Broker.CLUSTER_SIZE : config().numBrokers();
-        restart(size, config().serverProperties(), config().perServerOverrideProperties());
+        restart(size, settings, config().perServerOverrideProperties());
         for (Node node : Broker.nodes()) members.put(node.id(), new ClusterMember(node.id(), node.port()));
     }
 
