@@ -250,8 +250,9 @@ impl Repair<'_> {
                  check them with `highwater queue describe` before their workers start",
             ),
             CONSUMER_OFFSETS => self.print_line(
-                "  a group that loses its offset skips records unless its auto.offset.reset is earliest: \
-                 check the groups with `highwater group describe` before their consumers start",
+                "  a group that loses its offset skips records unless its auto.offset.reset is earliest, \
+                 and may be missing from `highwater group list`: check each group that you expect, \
+                 and set lost offsets with `highwater group reset-offsets` before its consumers start",
             ),
             _ => Ok(()),
         }
