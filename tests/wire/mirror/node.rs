@@ -9,6 +9,7 @@ use highwater::testing::TestBroker;
 use highwater_app::StartArgs;
 use highwater_cli::{CommandError, CommandLine};
 use highwater_env::Env;
+use highwater_records::scan::scan;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -118,7 +119,7 @@ impl Node {
     }
 
     /// The batches in the segment files of a partition such as `t-0`, in order.
-    pub(super) fn stored_batches(&self, partition: &str) -> Vec<bytes::Bytes> {
+    pub(super) fn stored_batches(&self, partition: &str) -> Vec<Vec<u8>> {
         let entries = std::fs::read_dir(self.directory.path().join(partition));
         let mut paths =
             Vec::from_iter(entries.into_iter().flatten().map(|entry| entry.unwrap().path()));
@@ -126,11 +127,8 @@ impl Node {
         paths.sort();
         let mut batches = Vec::new();
         for path in paths {
-            let mut rest = bytes::Bytes::from(std::fs::read(path).unwrap());
-            while !rest.is_empty() {
-                let length = u32::from_be_bytes(rest[8..12].try_into().unwrap());
-                batches.push(rest.split_to(12 + length as usize));
-            }
+            let segment = std::fs::read(path).unwrap();
+            batches.extend(scan(&segment).map(|(_, batch)| batch.bytes().to_vec()));
         }
         batches
     }
