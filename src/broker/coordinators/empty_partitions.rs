@@ -6,7 +6,7 @@ use bytes::Bytes;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::GroupCommand;
 use highwater_coordinator::share::TopicIdPartition;
-use highwater_metadata::Image;
+use highwater_metadata::{Image, Topic};
 use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use super::Coordinators;
@@ -14,9 +14,16 @@ use super::backlog::{BacklogReader, Position, RemoteBacklogs};
 use crate::router::Reach;
 use crate::step::off_thread;
 
+/// What the ends of the partitions of some topics have shown.
+#[derive(Debug, Default)]
+struct Survey {
+    empty: Vec<TopicIdPartition>,
+    has_unknown_end: bool,
+}
+
 impl Coordinators {
     /// Commits offset 0 for `group` in the empty partitions of `topics` in which it has no offset.
-    /// Returns false if this broker could not do that as the group's coordinator.
+    /// Returns false if the end of a partition is unknown, or the coordinator has failed.
     pub(crate) async fn start_empty_partitions(
         self: &Arc<Self>,
         group: &GroupId,
@@ -28,49 +35,47 @@ impl Coordinators {
         let image = self.metadata.image();
         let mut remote = RemoteBacklogs::new();
         if self.partitions.deployment.leaders_can_move() {
-            remote = self.request_backlogs(&image, ends_of(&image, &topics).into_iter()).await;
+            let topics = topics.iter().filter_map(|id| image.topic_by_id(*id));
+            let responses = self.request_backlogs(&image, topics.flat_map(|topic| ends_of(topic)));
+            remote = responses.await;
         }
         let this = Arc::clone(self);
-        let find = move || empty_partitions(&image, &topics, BacklogReader::new(&this, remote));
-        let partitions = off_thread(find).await;
-        if partitions.is_empty() {
-            return true;
+        let Survey { empty, has_unknown_end } =
+            off_thread(move || survey(&image, &topics, BacklogReader::new(&this, remote))).await;
+        if empty.is_empty() {
+            return !has_unknown_end;
         }
-        let command = GroupCommand::StartAtBeginning { group: group.clone(), partitions };
-        self.group_call(Reach::Local, group.as_str(), command, Bytes::new()).await.is_ok()
+        let command = GroupCommand::StartAtBeginning { group: group.clone(), partitions: empty };
+        let reply = self.group_call(Reach::Local, group.as_str(), command, Bytes::new()).await;
+        reply.is_ok() && !has_unknown_end
     }
 }
 
-fn ends_of(image: &Image, topics: &[TopicId]) -> Vec<Position> {
-    let mut positions = Vec::new();
-    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
-        for (index, _) in (0..).zip(&topic.partitions) {
-            let index = PartitionIndex::new(index);
-            positions.push(Position { topic: topic.id, index, offset: Position::WITHOUT_AGE });
-        }
-    }
-    positions
+fn ends_of(topic: &Topic) -> impl Iterator<Item = Position> {
+    (0..).zip(&topic.partitions).map(|(index, _)| Position {
+        topic: topic.id,
+        index: PartitionIndex::new(index),
+        offset: Position::WITHOUT_AGE,
+    })
 }
 
-/// Leaves out a partition whose end is unknown, and a topic without any record, from which the
-/// group cannot have consumed. Blocks.
-fn empty_partitions(
-    image: &Image,
-    topics: &[TopicId],
-    mut reader: BacklogReader<'_>,
-) -> Vec<TopicIdPartition> {
-    let mut empty = Vec::new();
+/// Leaves out a topic without any record, from which the group cannot have consumed. Blocks.
+fn survey(image: &Image, topics: &[TopicId], mut reader: BacklogReader<'_>) -> Survey {
+    let mut survey = Survey::default();
     for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
-        let mut of_topic = Vec::new();
-        for Position { index, offset, .. } in ends_of(image, &[topic.id]) {
-            let backlog = reader.read(topic, index, offset);
-            if backlog.is_some_and(|backlog| backlog.end == Offset::ZERO) {
-                of_topic.push(TopicIdPartition { topic: topic.id, partition: index });
+        let mut empty = Vec::new();
+        for Position { index, offset, .. } in ends_of(topic) {
+            match reader.read(topic, index, offset) {
+                Some(backlog) if backlog.end == Offset::ZERO => {
+                    empty.push(TopicIdPartition { topic: topic.id, partition: index });
+                }
+                Some(_) => {}
+                None => survey.has_unknown_end = true,
             }
         }
-        if of_topic.len() < topic.partitions.len() {
-            empty.append(&mut of_topic);
+        if empty.len() < topic.partitions.len() {
+            survey.empty.append(&mut empty);
         }
     }
-    empty
+    survey
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use highwater::testing::{BrokerState, ControlError, ErrorCode, Fault, TestCluster, Topic};
 use kafka_protocol::messages::{FetchRequest, HeartbeatRequest, MetadataRequest};
+use rdkafka::Offset;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{FutureProducer, Producer};
 
 use super::{TIMEOUT, config, coordinator, producer, send, values};
@@ -35,6 +37,22 @@ fn the_partitions_of_a_new_topic_are_spread() {
     leaders.sort_unstable();
     assert_eq!((leaders, cluster.controller()), ([1, 2, 3], Some(1)));
     assert_eq!(cluster.bootstrap_servers().split(',').count(), 3);
+}
+
+#[tokio::test]
+async fn a_first_commit_covers_the_empty_partitions_of_other_brokers() {
+    let cluster = with_orders();
+    send(&producer(cluster.bootstrap_servers()), "orders", "first").await.unwrap();
+    let mut config = config(cluster.bootstrap_servers());
+    config.set("group.id", "g").set("enable.auto.commit", "false");
+    let member: BaseConsumer = config.set("auto.offset.reset", "earliest").create().unwrap();
+    member.subscribe(&["orders"]).unwrap();
+    let first = member.iter().next().unwrap().unwrap();
+    member.commit_message(&first, CommitMode::Sync).unwrap();
+    let committed = member.committed(TIMEOUT).unwrap();
+    let offsets =
+        [0, 1, 2].map(|index| committed.find_partition("orders", index).unwrap().offset());
+    assert_eq!(offsets, [1, 0, 0].map(Offset::Offset));
 }
 
 #[tokio::test]

@@ -6,8 +6,9 @@
 //!
 //! This waits for a commit, because a group that never commits relies on `auto.offset.reset`.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
@@ -18,25 +19,28 @@ use crate::session::Session;
 
 /// Beyond this, a session forgets them and checks each again.
 const CHECKED_TOPICS_MAX: usize = 1_024;
+/// A check can wait seconds for a broker that is down, so not every commit repeats one that failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pairs of a group and a topic whose empty partitions a session has handled, as hashes.
+/// The pairs of a group and a topic whose empty partitions a session has checked.
 #[derive(Debug, Default)]
 pub(in crate::session) struct CheckedTopics {
     hasher: RandomState,
-    hashes: Mutex<HashSet<u64>>,
+    /// By the hash of the pair, the monotonic time at which it is checked again.
+    due: Mutex<HashMap<u64, Duration>>,
 }
 
 impl CheckedTopics {
-    fn contains(&self, group: &str, topic: TopicId) -> bool {
-        self.hashes.lock().contains(&self.hasher.hash_one((group, topic)))
+    fn is_due(&self, group: &str, topic: TopicId, now: Duration) -> bool {
+        self.due.lock().get(&self.hasher.hash_one((group, topic))).is_none_or(|due| *due <= now)
     }
 
-    fn insert(&self, group: &str, topic: TopicId) {
-        let mut hashes = self.hashes.lock();
-        if hashes.len() == CHECKED_TOPICS_MAX {
-            hashes.clear();
+    fn postpone(&self, group: &str, topic: TopicId, until: Duration) {
+        let mut due = self.due.lock();
+        if due.len() == CHECKED_TOPICS_MAX {
+            due.clear();
         }
-        hashes.insert(self.hasher.hash_one((group, topic)));
+        due.insert(self.hasher.hash_one((group, topic)), until);
     }
 }
 
@@ -85,22 +89,24 @@ impl Session {
         // The only partition of a topic is that of the commit.
         let topics = names.filter_map(|name| image.topic(name));
         let topics = topics.filter(|topic| topic.partitions.len() > 1).map(|topic| topic.id);
-        topics.filter(|topic| !self.inner.checked_topics.contains(group, *topic)).collect()
+        let now = self.clock().monotonic();
+        topics.filter(|topic| self.inner.checked_topics.is_due(group, *topic, now)).collect()
     }
 }
 
 impl FirstCommit {
-    /// Runs before `reply` is sent. After a failure, the next commit tries again.
+    /// Runs before `reply` is sent. After a failure, a later commit tries again.
     pub(super) async fn start_empty_partitions(self, reply: &GroupReply) {
         let Self { session, group, topics } = self;
         if !has_committed(reply) {
             return;
         }
         let coordinators = &session.broker().coordinators;
-        if coordinators.start_empty_partitions(&group, topics.clone()).await {
-            for topic in topics {
-                session.inner.checked_topics.insert(group.as_str(), topic);
-            }
+        let is_complete = coordinators.start_empty_partitions(&group, topics.clone()).await;
+        let until =
+            if is_complete { Duration::MAX } else { session.clock().monotonic() + RETRY_INTERVAL };
+        for topic in topics {
+            session.inner.checked_topics.postpone(group.as_str(), topic, until);
         }
     }
 }
@@ -116,5 +122,24 @@ fn has_committed(reply: &GroupReply) -> bool {
             partitions.any(|partition| partition.error_code == 0)
         }
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_incomplete_check_is_repeated_and_not_at_once() {
+        let checked = CheckedTopics::default();
+        let topic = TopicId::from_bytes([1; 16]);
+        checked.postpone("complete", topic, Duration::MAX);
+        checked.postpone("incomplete", topic, RETRY_INTERVAL);
+        for (now, expected) in
+            [(Duration::ZERO, [true, false, false]), (RETRY_INTERVAL, [true, false, true])]
+        {
+            let groups = ["new", "complete", "incomplete"];
+            assert_eq!(groups.map(|group| checked.is_due(group, topic, now)), expected);
+        }
     }
 }
