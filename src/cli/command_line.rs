@@ -224,7 +224,7 @@ impl AnyCommand {
 
     /// Runs the subcommand and writes its output to `out`.
     pub fn run(self, out: &mut dyn Write) -> Result<(), CommandError> {
-        self.run_with_repair_disk(Arc::new(Disk), out)
+        self.run_on_disk(Arc::new(Disk), out)
     }
 
     /// Like [`AnyCommand::run`], but `cluster` reaches its services through a simulated `network`.
@@ -239,14 +239,14 @@ impl AnyCommand {
         }
     }
 
-    /// Like [`AnyCommand::run`], but `repair` operates on `disk`. Used by crash tests.
-    pub fn run_with_repair_disk(
+    /// Like [`AnyCommand::run`], but `check` and `repair` operate on `disk`. Used by crash tests.
+    pub fn run_on_disk(
         self,
         disk: Arc<dyn FileSystem>,
         out: &mut dyn Write,
     ) -> Result<(), CommandError> {
         match *self.0 {
-            Action::Check(arguments) => check::run(&arguments, out),
+            Action::Check(arguments) => check::run(&arguments, &disk, out),
             Action::Config(command) => config::run(command, out),
             Action::Topic(command) => topic::run(command, out),
             Action::Group(command) => group::run(command, out),

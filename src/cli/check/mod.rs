@@ -14,7 +14,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_env::{Disk, FileSystem};
+use highwater_env::FileSystem;
 
 use super::CommandError;
 use super::stopped_node::NodeArguments;
@@ -39,14 +39,17 @@ pub struct CheckArguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &CheckArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let disk: Arc<dyn FileSystem> = Arc::new(Disk);
+pub(super) fn run(
+    arguments: &CheckArguments,
+    disk: &Arc<dyn FileSystem>,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     let loaded = arguments.node.load(disk.as_ref())?;
     for warning in loaded.all_warnings() {
         // Standard output may be JSON, so warnings go to standard error, which may be closed.
         let _ = writeln!(std::io::stderr(), "warning: {warning}");
     }
-    let report = dry_run::run(&disk, &arguments.node, loaded.settings)?;
+    let report = dry_run::run(disk, &arguments.node, loaded.settings)?;
     if arguments.json {
         report.write_json(out)?
     } else {

@@ -217,7 +217,7 @@ async fn a_damaged_coordinator_log_decides_nothing_until_it_is_repaired() {
     let root = node.path().to_str().unwrap();
     let line = ["highwater", "repair", root, "--drop-damaged", "--execute"];
     let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
-    let repair = move || command.run_with_repair_disk(Arc::new(Disk), &mut Vec::new()).unwrap();
+    let repair = move || command.run_on_disk(Arc::new(Disk), &mut Vec::new()).unwrap();
     tokio::task::spawn_blocking(repair).await.unwrap();
     let run = node.start();
     assert_eq!(producer.try_end(&run, Commit).await, Err(TransactionError::ProducerFenced));

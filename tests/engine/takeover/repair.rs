@@ -27,7 +27,7 @@ pub(super) fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<
     // Commands create their own runtime, so they need a separate thread.
     let result = std::thread::scope(|threads| {
         let command = line.command.unwrap();
-        threads.spawn(|| command.run_with_repair_disk(disk, &mut out)).join().unwrap()
+        threads.spawn(|| command.run_on_disk(disk, &mut out)).join().unwrap()
     });
     (String::from_utf8(out).unwrap(), result)
 }

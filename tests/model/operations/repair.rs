@@ -10,7 +10,6 @@ use highwater_env::FileSystem;
 
 use super::damage::Victim;
 use super::{faults, write_everywhere};
-use crate::disk_image::DiskImage;
 use crate::node::{LOG_DIRS, Shutdown};
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::world::World;
@@ -52,10 +51,11 @@ pub fn run(world: &mut World, victim: Victim) {
     faults::shut_down(world, Shutdown::Kill);
 }
 
-/// Runs `highwater check`; `Err` corresponds to exit code 1.
-pub fn check(world: &World) -> Result<String, String> {
+/// Runs `highwater check`; `Err` corresponds to exit code 1. Its verdict depends on whether the
+/// machine has rebooted, which only the simulated disk knows.
+pub fn check(world: &World) -> Result<(), String> {
     let authorizer = format!("authorizer.class.name={}", crate::access::AUTHORIZER);
-    DiskImage::export(&world.node.disk).run(&["check", "--set", &authorizer], None)
+    run_on(&world.node.disk.copy(), "check", &["--set", &authorizer])
 }
 
 /// Picks the repair flags and records in the ledger which offsets they discard.
@@ -80,12 +80,16 @@ fn choose(world: &mut World, victim: Victim) -> String {
 }
 
 fn command(disk: &SimulatedDisk, flags: &[&str]) -> Result<(), String> {
-    let line = [&["highwater", "repair"][..], &LOG_DIRS, flags].concat();
+    run_on(disk, "repair", flags)
+}
+
+fn run_on(disk: &SimulatedDisk, name: &str, flags: &[&str]) -> Result<(), String> {
+    let line = [&["highwater", name][..], &LOG_DIRS, flags].concat();
     let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
     let mut output = Vec::new();
-    let outcome = command.run_with_repair_disk(Arc::new(disk.clone()), &mut output);
+    let outcome = command.run_on_disk(Arc::new(disk.clone()), &mut output);
     let output = String::from_utf8(output).unwrap();
-    trace::detail(format_args!("highwater repair {flags:?}: {outcome:?}\n{}", output.trim_end()));
+    trace::detail(format_args!("highwater {name} {flags:?}: {outcome:?}\n{}", output.trim_end()));
     outcome.map_err(|error| error.to_string())
 }
 

@@ -40,9 +40,7 @@ pub(super) async fn command(node: &Node, words: &[&str]) -> Result<String, Strin
     let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
     let run = move || {
         let mut output = Vec::new();
-        command
-            .run_with_repair_disk(Arc::new(Disk), &mut output)
-            .map_err(|error| error.to_string())?;
+        command.run_on_disk(Arc::new(Disk), &mut output).map_err(|error| error.to_string())?;
         Ok(String::from_utf8(output).unwrap())
     };
     tokio::task::spawn_blocking(run).await.unwrap()
