@@ -20,6 +20,7 @@ use crate::client::quotas::Quota;
 use crate::client::{Producer, TopicPartition};
 
 pub const GROUPS: [&str; 3] = ["g0", "g1", SHARE_GROUP];
+const SHARE_GROUP_INDEX: usize = 2;
 /// The transactional client that uses two-phase commit if the broker allows it.
 pub const TWO_PHASE_CLIENT: usize = 1;
 
@@ -44,6 +45,8 @@ pub struct Ledger {
     pub gateway: crate::gateway::GatewayLedger,
     pub jobs: crate::jobs::Queue,
     pub streams: crate::streams::StreamsLedger,
+    /// The topics that were deleted after the share group had sent a reset for them.
+    pub awaited_by_share_group: BTreeSet<&'static str>,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
 }
@@ -81,7 +84,15 @@ impl Ledger {
                 assert!(self.topic_ids.insert(id), "topic {name} has the id of a deleted topic");
                 self.topics.insert(name, Topic::new(id, config, vec![new; count]));
             }
-            TopicChange::Delete => drop(self.topics.remove(name)),
+            TopicChange::Delete => {
+                let partitions =
+                    self.topics.remove(name).into_iter().flat_map(|topic| topic.partitions);
+                let mut resets =
+                    partitions.map(|partition| partition.commits[SHARE_GROUP_INDEX].len());
+                if resets.any(|count| count > 0) {
+                    self.awaited_by_share_group.insert(name);
+                }
+            }
             TopicChange::Grow(count) => {
                 let partitions = &mut self.topics.get_mut(name).unwrap().partitions;
                 let earlier_commits = std::array::from_fn(|group| {

@@ -100,12 +100,14 @@ fn check_added_partition_has_offset(world: &mut World, group: usize, at: TopicPa
 }
 
 /// An interrupted reset leaves the state that the first member would get. As in Kafka, a further
-/// partition of a topic that a share group knows starts at 0.
+/// partition of a topic that a share group knows starts at 0. So does a topic that it knew before
+/// a re-creation.
 fn is_first_start_offset(ledger: &Ledger, group: usize, at: TopicPartition, offset: i64) -> bool {
     let Some(topic) = ledger.settled_topic(at.topic) else { return false };
     let was_reset = |partition: &&Partition| !partition.commits[group].is_empty();
     GROUPS[group] == coordinators::SHARE_GROUP
         && offset == 0
         && was_reset(&&topic.partitions[at.index as usize])
-        && topic.partitions.iter().filter(was_reset).count() > 1
+        && (topic.partitions.iter().filter(was_reset).count() > 1
+            || ledger.awaited_by_share_group.contains(at.topic))
 }
