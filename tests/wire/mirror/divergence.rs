@@ -477,3 +477,24 @@ fn an_empty_log_that_ends_inside_the_first_batch_of_the_source_is_copied_anew() 
         mirror.await_metric("highwater_mirror_missed_offsets_total", f64::from(source_start - 1));
     }
 }
+
+/// Such a truncation lowers the log start offset and creates segment 0 before it removes the rest.
+#[test]
+fn a_log_whose_truncation_to_nothing_was_interrupted_is_copied_anew() {
+    let source = Node::with_topic();
+    source.produce("t", &["a", "b"]);
+    let mirror = source.mirror();
+    mirror.await_copy_of(&source);
+    mirror.run("mirror stop");
+    let end = mirror.values("t").len();
+    mirror.stop().unwrap();
+    let directory = mirror.data_dir().join("t-0");
+    let segment = |base_offset: usize| format!("{base_offset:020}.log");
+    for name in [segment(0), segment(end), format!("highwater-cleaning.v1.{end}")] {
+        std::fs::write(directory.join(name), b"").unwrap();
+    }
+    mirror.restart().unwrap();
+    mirror.run("mirror start --truncate");
+    mirror.await_copy_of(&source);
+    assert_eq!(mirror.values("t"), source.values("t"));
+}

@@ -175,6 +175,8 @@ async fn compare(
             if log.offsets().end == Offset::ZERO {
                 continue;
             }
+            // A truncation to nothing that a crash has interrupted leaves a start without records.
+            context.destination.skip_empty_start(&log);
             let start = starts[&name].clone().map_err(|problem| problem.during(&name))?;
             let end = ends[&name].clone().map_err(|problem| problem.during(&name))?;
             let comparison = Comparison::new(context, name, log, start..end);
