@@ -45,6 +45,7 @@ class ShareEvidence:
         """By group and topic name: the offsets that will not be delivered again. There is an
         entry once the group has fetched from the topic's only partition."""
         self.reset_topics: set[tuple[str, str]] = set()
+        self.subscriptions: dict[tuple[str, str], list[str]] = {}
 
     def tags(self, exchange: Exchange) -> list[str]:
         name, value = exchange.request.api.name, exchange.request.value
@@ -65,12 +66,20 @@ class ShareEvidence:
             epochs = differing("LeaderEpoch", kafka, highwater)
             holds[EPOCH_OF_RESET] = epochs.keys() <= self.reset_topics - self.finished.keys()
         elif name == "ShareGroupHeartbeat":
-            names = value["SubscribedTopicNames"] or ()
-            holds[ILLEGAL_TOPIC] = not all(map(is_legal_topic, names))
+            holds[ILLEGAL_TOPIC] = self.adds_or_drops_illegal_topic(exchange.request, kafka)
         elif name in ("AlterShareGroupOffsets", "DeleteShareGroupOffsets"):
             self.note_reset(value["GroupId"], kafka)
         self.note_group(name, value, kafka)
         return [tag for tag, is_true in holds.items() if is_true]
+
+    def adds_or_drops_illegal_topic(self, heartbeat: Request, kafka: Fields) -> bool:
+        names = heartbeat.value["SubscribedTopicNames"]
+        if names is None:
+            return False
+        previous = self.subscriptions.get(sender(heartbeat), [])
+        if not kafka["ErrorCode"]:
+            self.subscriptions[sender(heartbeat)] = names
+        return not all(map(is_legal_topic, [*names, *previous]))
 
     def only_trails(self, start_offsets: dict[Any, tuple[int, int]]) -> bool:
         """Kafka's -1 stands for offset 0, because the groups start at the earliest offset."""
