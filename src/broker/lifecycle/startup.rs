@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use highwater_config::Layers;
 use highwater_coordinator::runtime::StateMemory;
 use highwater_log::{LogStartCheckpoint, TailPool};
 use highwater_metadata::Image;
@@ -223,13 +224,18 @@ fn new_context(
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
     let scheduler = Arc::clone(&listener.scheduler);
     let persistence = Arc::clone(&listener.persistence);
+    let tail_pool = TailPool::new(Arc::clone(&budget));
+    let retention_start = Layers::from_statics(&settings.statics).text("highwater.retention.start");
+    if retention_start.as_deref() == Some("timestamp") {
+        tail_pool.producer_memory().expire_by_timestamp();
+    }
     let partitions = PartitionRegistry::new(NewRegistry {
         metadata: Arc::clone(&metadata),
         placement,
         scheduler: Arc::clone(&scheduler),
         listener: Arc::new(listener),
         delivery_context: DeliveryContext::new(Arc::clone(&env.clock), &budget),
-        tail_pool: TailPool::new(Arc::clone(&budget)),
+        tail_pool,
         settings: Arc::clone(&settings),
         dynamic_config: Arc::clone(&dynamic_config),
         budget: Arc::clone(&budget),

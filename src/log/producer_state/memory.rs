@@ -33,12 +33,16 @@ const PROTECTED_SECONDS: Seconds = 60;
 const IN_FLIGHT_SECONDS: Seconds = 5;
 /// During recovery, a table is trimmed once it has grown by a quarter and by at least this much.
 const TRIM_STEP_BYTES: usize = 16 << 10;
+/// With this tolerance, snapshots usually equal Kafka's. Kafka checks for expired producers no more
+/// often.
+const TIMESTAMP_LAG_MS_MAX: i64 = 600_000;
 
 /// The pool for producer state, with its eviction trigger and metrics.
 pub struct ProducerMemory {
     pool: Arc<ByteBudget>,
     schedule_eviction: OnceLock<Box<dyn Fn() + Send + Sync>>,
     is_eviction_scheduled: AtomicBool,
+    expires_by_timestamp: AtomicBool,
     /// Producers evicted before they expired, counted once per partition.
     pub evicted: Counter,
     /// Batches rejected because the pool was full.
@@ -60,6 +64,7 @@ impl ProducerMemory {
             pool: budget.pool(Pool::ProducerState),
             schedule_eviction: OnceLock::new(),
             is_eviction_scheduled: AtomicBool::new(false),
+            expires_by_timestamp: AtomicBool::new(false),
             evicted: Counter::default(),
             refused: Counter::default(),
             eviction_warning: LogInterval::new(),
@@ -71,6 +76,12 @@ impl ProducerMemory {
     /// not called again until [`ProducerMemory::finish_eviction`] has returned false.
     pub fn on_pressure(&self, schedule: impl Fn() + Send + Sync + 'static) {
         self.schedule_eviction.get_or_init(|| Box::new(schedule));
+    }
+
+    /// Makes producers expire by their last timestamp, however long before its append that lies.
+    /// Call this before any log is opened.
+    pub fn expire_by_timestamp(&self) {
+        self.expires_by_timestamp.store(true, Ordering::Relaxed);
     }
 
     /// Starts the census for an eviction that brings the pool down to five eighths.
@@ -225,6 +236,14 @@ impl ProducerState {
     /// Creates an empty state that is charged to the same pool as this one.
     pub(crate) fn loading_beside(&self, now: Timestamp) -> Self {
         self.memory.as_ref().map_or_else(Self::default, |(memory, _)| Self::loading(memory, now))
+    }
+
+    /// A timestamp that is at most this much older than its append stands for it.
+    pub(super) fn timestamp_lag_ms_max(&self) -> i64 {
+        match &self.memory {
+            Some((memory, _)) if memory.expires_by_timestamp.load(Ordering::Relaxed) => i64::MAX,
+            _ => TIMESTAMP_LAG_MS_MAX,
+        }
     }
 
     /// Rejects a client's batch if there is no memory for its producer. Transaction markers and

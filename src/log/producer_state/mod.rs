@@ -41,10 +41,6 @@ use super::validation::verification_guard::VerificationGuard;
 /// The number of batches per producer for which a retry is recognized as a duplicate.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;
 
-/// A timestamp that is at most this much older than its append stands for it, so that snapshots
-/// usually equal Kafka's. Kafka checks for expired producers no more often.
-const TIMESTAMP_LAG_MS_MAX: i64 = 600_000;
-
 /// The fields that identify a duplicate of a batch (Kafka's `BatchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecentBatch {
@@ -165,7 +161,8 @@ impl ProducerState {
     fn sorted_for_snapshot(
         &self,
     ) -> impl Iterator<Item = (ProducerId, Cow<'_, ProducerStateEntry>)> {
-        self.table.iter().map(|entry| (entry.id, producer_as_of_append(entry)))
+        let lag_ms_max = self.timestamp_lag_ms_max();
+        self.table.iter().map(move |entry| (entry.id, producer_as_of_append(entry, lag_ms_max)))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -190,7 +187,8 @@ impl ProducerState {
     ) -> T {
         let active_at = match self.activity {
             Activity::Replayed { .. } => {
-                memory::seconds(idle_since(timestamp, self.replayed_append_time))
+                let lag_ms_max = self.timestamp_lag_ms_max();
+                memory::seconds(idle_since(timestamp, self.replayed_append_time, lag_ms_max))
             }
             Activity::Appended { now } => now,
         };
@@ -336,26 +334,30 @@ impl ProducerState {
 
     /// Removes producers that have been idle for `expiration_ms` and have no open transaction.
     pub(super) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.table.retain(|entry| !producer_as_of_append(entry).is_expired(now, expiration_ms));
+        let lag_ms_max = self.timestamp_lag_ms_max();
+        self.table.retain(|entry| {
+            !producer_as_of_append(entry, lag_ms_max).is_expired(now, expiration_ms)
+        });
         self.update_permit();
         self.verifications.expire(now, expiration_ms);
     }
 }
 
 /// The producer, with the time since which it counts as idle as its last timestamp.
-fn producer_as_of_append(entry: &Entry) -> Cow<'_, ProducerStateEntry> {
+fn producer_as_of_append(entry: &Entry, lag_ms_max: i64) -> Cow<'_, ProducerStateEntry> {
     let mut producer = entry.producer();
-    let since = idle_since(producer.last_timestamp, entry.active_at);
+    let since = idle_since(producer.last_timestamp, entry.active_at, lag_ms_max);
     if since != producer.last_timestamp {
         producer.to_mut().last_timestamp = since;
     }
     producer
 }
 
-/// The timestamp of a producer's last batch, or the time of its append if that is much later.
-fn idle_since(timestamp: Timestamp, appended: Seconds) -> Timestamp {
+/// The timestamp of a producer's last batch, or the time of its append if that is later by more
+/// than `lag_ms_max`.
+fn idle_since(timestamp: Timestamp, appended: Seconds, lag_ms_max: i64) -> Timestamp {
     let appended_ms = i64::from(appended) * 1_000;
-    if appended_ms.saturating_sub(timestamp.get()) > TIMESTAMP_LAG_MS_MAX {
+    if appended_ms.saturating_sub(timestamp.get()) > lag_ms_max {
         Timestamp::new(appended_ms)
     } else {
         timestamp

@@ -248,6 +248,30 @@ async fn a_retention_that_is_set_counts_from_the_timestamps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_producer_expires_by_its_timestamp_under_the_defaults_of_kafka() {
+    for is_crash in [false, true] {
+        let (mut node, clock) = Node::with_manual_clock();
+        node.set(&[("highwater.defaults", "kafka")]);
+        let run = node.start();
+        run.create("t", 1, &[]);
+        let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: false };
+        let old = batch(&[(b"v", clock.wall().get() - 2 * DAY_MS)], Some(sender));
+        run.send("t", 0, Acks::All, &old).await.unwrap();
+        if is_crash {
+            run.crash().await
+        } else {
+            run.stop().await
+        }
+
+        let run = node.start();
+        clock.advance_ms(HOUR_MS);
+        run.broker.background.run_due_jobs();
+        run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.expect("an unknown producer");
+        run.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_producer_with_old_timestamps_is_remembered_for_a_day_after_its_append() {
     for is_crash in [false, true] {
         let (node, clock, run) = start_with_record(&[]).await;
