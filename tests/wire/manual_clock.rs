@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use highwater_env::{Clock, ManualClock};
 use kafka_protocol::messages::{
-    AddPartitionsToTxnResponse, DescribeGroupsRequest, DescribeGroupsResponse, EndTxnResponse,
-    FetchResponse, ProduceResponse,
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnResponse,
+    DescribeGroupsRequest, DescribeGroupsResponse, EndTxnResponse, FetchResponse, ProduceResponse,
 };
 
 use crate::broker::TestBroker;
@@ -22,6 +22,7 @@ use crate::records::batch;
 use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 
 const DESCRIBE_GROUPS: i16 = 15;
+const ADD_OFFSETS_TO_TXN: i16 = 25;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const PRODUCER_FENCED: i16 = 90;
 const READ_COMMITTED: i8 = 1;
@@ -148,4 +149,31 @@ async fn idle_connections_are_closed_and_busy_ones_are_not() {
     .await;
     assert!(ping(&mut busy.peer).await);
     busy.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_goes_silent_after_announcing_offsets_is_closed_early() {
+    let (mut session, clock) = start(&[("connections.max.idle.ms", "999999999")]).await;
+    let producer = Producer::init(&mut session, "id", 900_000).await;
+    let announce = AddOffsetsToTxnRequest::default()
+        .with_transactional_id(producer.transactional_id.clone())
+        .with_producer_id(producer.id.into())
+        .with_producer_epoch(producer.epoch)
+        .with_group_id(text("g").into());
+    let mut stuck = Peer::connect(session.broker.address).await;
+    for peer in [&mut session.peer, &mut stuck] {
+        let added: AddOffsetsToTxnResponse = call(peer, ADD_OFFSETS_TO_TXN, 3, &announce).await;
+        assert_eq!(added.error_code, 0);
+    }
+    assert!(ping(&mut session.peer).await);
+
+    let mut other = Peer::connect(session.broker.address).await;
+    assert_expires_after(&clock, 15_000, async || {
+        assert!(ping(&mut other).await);
+        matches!(stuck.stream.try_read(&mut [0]), Ok(0))
+    })
+    .await;
+    let commit: EndTxnResponse = session.call(END_TXN, 3, &producer.end(true)).await;
+    assert_eq!(commit.error_code, 0, "the other connection and the transaction go on");
+    session.broker.stop().await;
 }

@@ -77,6 +77,8 @@ pub enum Body {
 
 /// The key of ApiVersions, which has its own rules for unsupported versions.
 pub const API_VERSIONS: i16 = 18;
+/// The key of AddOffsetsToTxn, after which a connection may stay idle only briefly.
+pub const ADD_OFFSETS_TO_TXN: i16 = 25;
 
 const FETCH: i16 = 1;
 const SHARE_FETCH: i16 = 78;

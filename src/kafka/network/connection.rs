@@ -75,6 +75,11 @@ const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
 /// timed out.
 const CLIENT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
+/// After a restart of the broker, librdkafka 2.10 and later can wait between AddOffsetsToTxn and
+/// TxnOffsetCommit until one of its connections closes (librdkafka#5511). That helps only once it
+/// has forgotten the former coordinator, which takes this long.
+const ANNOUNCED_OFFSETS_IDLE_MAX: Duration = Duration::from_secs(15);
+
 /// Polling a connection completes only with the reason for closing it.
 type PollClose = Poll<Result<Infallible, CloseReason>>;
 
@@ -420,6 +425,9 @@ impl Connection {
                 IdleAction::Release => {
                     self.frames.release();
                     self.outbox.release();
+                    if self.dispatch.has_announced_offsets() {
+                        self.idle.close_within(ANNOUNCED_OFFSETS_IDLE_MAX);
+                    }
                 }
             }
         }

@@ -17,7 +17,7 @@ use super::header::{RequestHead, ResponseHead};
 use super::sasl::{Gate, GatedRequest, LoginError, Reply};
 use super::throttle::Metered;
 use crate::admission::{self, Admitted};
-use crate::api_table::{self, API_VERSIONS, Api, Confirms, Route, SentTo};
+use crate::api_table::{self, ADD_OFFSETS_TO_TXN, API_VERSIONS, Api, Confirms, Route, SentTo};
 use crate::faults::Faults;
 use crate::handler::{Disconnect, Effect, Outcome};
 use crate::removed_versions;
@@ -59,6 +59,8 @@ pub struct Dispatch {
     client_id: (Vec<u8>, Arc<str>),
     /// A request has shown that the client can reach the advertised address.
     is_past_bootstrap: bool,
+    /// The API key of the latest request.
+    last_key: i16,
     arrival_order: ArrivalOrder,
     /// `None` except in a test broker.
     pub(super) faults: Option<Arc<Faults>>,
@@ -82,6 +84,7 @@ impl Dispatch {
             decoded_requests,
             client_id: (Vec::new(), Arc::from("")),
             is_past_bootstrap: false,
+            last_key: API_VERSIONS,
             arrival_order,
             faults: None,
         }
@@ -110,6 +113,11 @@ impl Dispatch {
         Some(Box::pin(async move { revocation.requested().await }))
     }
 
+    /// True if the client's latest request has announced the offsets of a transaction.
+    pub fn has_announced_offsets(&self) -> bool {
+        self.last_key == ADD_OFFSETS_TO_TXN
+    }
+
     /// If a quota has throttled the client, returns the wait that must precede its next request.
     pub fn take_pause(&self) -> Option<BoxFuture<()>> {
         self.session.take_pause()
@@ -131,6 +139,7 @@ impl Dispatch {
         let Some(api) = (self.find)(head.key) else {
             return rejected(read_at, format!("unsupported API key {}", head.key));
         };
+        self.last_key = api.key;
         let route = Route::from(api);
         let response_head = ResponseHead {
             correlation_id: head.correlation_id,

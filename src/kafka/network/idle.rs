@@ -119,6 +119,12 @@ impl IdleTimer {
         Poll::Ready(IdleAction::Release)
     }
 
+    /// After [`IdleAction::Release`], shortens the rest of the idle time to `delay`. A connection
+    /// without an idle limit stays open.
+    pub fn close_within(&mut self, delay: Duration) {
+        self.set(self.close_delay.map(|rest| rest.min(delay)));
+    }
+
     fn set(&mut self, after: Option<Duration>) {
         self.is_disabled = after.is_none();
         self.armed = false;
