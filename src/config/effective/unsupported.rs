@@ -21,6 +21,8 @@ use crate::{BrokerSettings, table};
 const JAAS: &str = "sasl.jaas.config";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+/// The `node.id` in Kafka's stock broker.properties.
+const STOCK_BROKER_ID: i32 = 2;
 
 /// What replaces a Kafka cluster of several nodes.
 pub const SEVERAL_BROKERS: &str = "For tests, replace all nodes with one that runs `dev`, with an \
@@ -65,7 +67,9 @@ pub(crate) fn check_single_node(
     }
     if let Some((key, controller)) = separate_controller(layers) {
         // Kafka's stock broker.properties names a local controller; this process takes both roles.
-        return match is_loopback(host_of(&controller)) {
+        // Any other id may belong to a second broker of that controller.
+        let is_stock = node.is_none_or(|node| node.get() == STOCK_BROKER_ID);
+        return match is_stock && is_loopback(host_of(&controller)) {
             true => Ok(()),
             false => refuse(key, "with process.roles=broker the controller is another node".into()),
         };

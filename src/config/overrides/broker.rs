@@ -73,7 +73,10 @@ pub fn validate_broker_overrides(
     if !read_only.is_empty() {
         return Err(InvalidBrokerOverride::ReadOnly(read_only));
     }
-    let one_only = names(overrides, |update| update == Update::PerBroker);
+    // The authorizer's settings cannot change for one broker either, as `reject_restart_only` says.
+    let mut of_broker = overrides.clone();
+    of_broker.retain(|key, _| !table::AUTHORIZER_SETTINGS.contains(&key.as_str()));
+    let one_only = names(&of_broker, |update| update == Update::PerBroker);
     if scope == BrokerScope::All && !one_only.is_empty() {
         return Err(InvalidBrokerOverride::OneBrokerOnly(one_only));
     }

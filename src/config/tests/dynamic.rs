@@ -31,6 +31,18 @@ fn read_only_configs_cannot_be_updated_dynamically() {
 }
 
 #[test]
+fn a_setting_of_the_authorizer_is_refused_as_static_for_any_scope() {
+    for key in ["super.users", "allow.everyone.if.no.acl.found"] {
+        for scope in [BrokerScope::One, BrokerScope::All] {
+            let after = overrides(&[(key, "true")]);
+            let verdict = validate_broker_overrides(&StaticValues::default(), scope, &after)
+                .and_then(|()| reject_restart_only(&Overrides::new(), &after));
+            assert_eq!(verdict, Err(InvalidBrokerOverride::NeedsRestart(key.to_owned())));
+        }
+    }
+}
+
+#[test]
 fn dynamic_listener_configs_are_rejected() {
     let left_by_kafka = overrides(&[("listeners", "PLAINTEXT://:1"), ("plug.in", "x")]);
     let verdict =

@@ -71,6 +71,7 @@ fn a_node_that_expects_other_nodes_is_refused() {
         ("node.id=2\ncontroller.quorum.voters=1@a:9093", "voters"),
         ("controller.quorum.bootstrap.servers=a:9093,b:9093", "bootstrap.servers"),
         ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:9093", "bootstrap.servers"),
+        ("node.id=3\nprocess.roles=broker\ncontroller.quorum.voters=1@localhost:9093", "voters"),
     ] {
         let refused = load_error(text);
         assert!(refused.contains(&format!(": controller.quorum.{key}: ")), "{refused}");
