@@ -1,7 +1,7 @@
 //! Keeps the ports of a stopped broker for its restart.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use highwater_config::BrokerSettings;
 use socket2::{Domain, Socket, Type};
@@ -11,7 +11,7 @@ const CAN_SHARE: bool = cfg!(target_os = "linux");
 
 /// Sockets that are bound but not listening. The kernel refuses connections to their ports, and
 /// does not hand the ports to anyone who asks for a free one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReservedPorts {
     sockets: Vec<Socket>,
 }
@@ -28,10 +28,22 @@ impl ReservedPorts {
         Self::bind(addresses.filter(|_| CAN_SHARE))
     }
 
+    /// Chooses a free loopback address for another program, and keeps it like
+    /// [`Self::bind_shared`]. The socket never listens, because a child process that inherited it
+    /// would keep that program from binding.
+    pub fn choose(&mut self) -> io::Result<SocketAddr> {
+        let socket = bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let address = socket.local_addr()?.as_socket().expect("the socket is bound to IPv4");
+        if CAN_SHARE {
+            self.sockets.push(socket);
+        }
+        Ok(address)
+    }
+
     /// Like [`Self::bind_shared`], for the addresses in `settings`, where it replaces port 0. A
     /// port that is reserved only once its listener has closed can be lost in between.
     pub(super) fn assign(settings: &mut BrokerSettings) -> Self {
-        let mut ports = Self { sockets: Vec::new() };
+        let mut ports = Self::default();
         for listener in &mut settings.listeners {
             let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
             let address = ports.add((host, listener.port));

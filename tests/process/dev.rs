@@ -1,7 +1,7 @@
 //! `highwater dev`: its lifetime, its command and its HTTP controls.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -278,10 +278,8 @@ fn the_controls_of_a_cluster_move_leaders_and_name_the_cause_of_a_refusal() {
 
 #[test]
 fn brokers_keep_the_addresses_that_separate_containers_would_advertise() {
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = listeners.map(|listener| listener.local_addr().unwrap());
-    let _reserved = ReservedPorts::bind_shared(addresses.iter());
-    let [first, second, shared] = addresses;
+    let mut ports = ReservedPorts::default();
+    let [first, second, shared] = [(); 3].map(|()| ports.choose().unwrap());
     let advertise = |own| format!("--advertise=OUTSIDE://{own},INSIDE://{shared}");
     let (one, two) = (advertise(first), advertise(second));
     let dev = Dev::spawn(&["--ready-file=-", "--exit-on-stdin-close", "--topic=t", &one, &two]);

@@ -2,7 +2,6 @@
 //! far as a broker depends on them.
 
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::pin::pin;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, mpsc};
@@ -13,6 +12,7 @@ use highwater_config::{EtcdSettings, StoreUrl};
 use highwater_env::{SeededRandom, Shutdown, SystemClock};
 use highwater_metadata::etcd::{Etcd, EtcdError, MemoryEtcd};
 use highwater_storage::remote::{MemoryStore, Store, check};
+use highwater_testing::ReservedPorts;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -131,8 +131,8 @@ struct RealEtcd {
 
 impl RealEtcd {
     fn start(program: &str) -> Self {
-        let ports = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [client, peer] = ports.map(|port| port.local_addr().unwrap());
+        let mut ports = ReservedPorts::default();
+        let [client, peer] = [(); 2].map(|()| ports.choose().unwrap());
         let data = TempDir::new().unwrap();
         let process = Command::new(program)
             .args(["--name=one", "--log-outputs=stdout", "--logger=zap"])
@@ -152,7 +152,8 @@ impl RealEtcd {
         let log = BufReader::new(etcd.process.stdout.take().unwrap());
         let (ready, is_ready) = mpsc::channel();
         thread::spawn(move || {
-            let lines = log.lines().map_while(Result::ok);
+            // A failed test shows why etcd has exited.
+            let lines = log.lines().map_while(Result::ok).inspect(|line| println!("{line}"));
             lines
                 .filter(|line| line.contains("serving client traffic"))
                 .try_for_each(|_| ready.send(()))

@@ -8,8 +8,8 @@ use socket2::{Domain, Socket, Type};
 
 #[test]
 fn a_shared_port_admits_its_server_and_no_outgoing_connection() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let _reserved = ReservedPorts::bind_shared([address].iter());
+    let mut ports = ReservedPorts::default();
+    let address = ports.choose().unwrap();
     drop(TcpListener::bind(address).unwrap());
     assert_taken(address);
 }
