@@ -118,7 +118,7 @@ impl Coordinators {
             let mut reader = BacklogReader::new(&coordinators, RemoteBacklogs::new());
             let read = |Position { topic, index, offset }| {
                 if clock.monotonic() >= REMOTE_TIMESTAMPS_TIMEOUT {
-                    reader.timestamp_lookups = TIMESTAMP_LOOKUPS_MAX;
+                    reader.stop_reading_timestamps();
                 }
                 reader.read(image.topic_by_id(topic)?, index, offset)
             };
@@ -137,6 +137,10 @@ pub(super) struct BacklogReader<'a> {
 impl<'a> BacklogReader<'a> {
     pub(super) fn new(coordinators: &'a Coordinators, remote: RemoteBacklogs) -> Self {
         Self { coordinators, remote, timestamp_lookups: 0 }
+    }
+
+    pub(super) fn stop_reading_timestamps(&mut self) {
+        self.timestamp_lookups = TIMESTAMP_LOOKUPS_MAX;
     }
 
     /// `None` if the high watermark is unknown. Blocks.

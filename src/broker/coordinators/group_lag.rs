@@ -141,6 +141,8 @@ impl LagInput {
         let Self { image, mut groups, shares } = self;
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         let groups = groups.into_iter().map(|group| group_lag(group, &image, reader)).collect();
+        // The lag of a share group has no age.
+        reader.stop_reading_timestamps();
         (groups, shares.into_iter().map(|group| group.lag(&image, reader)).collect())
     }
 }

@@ -73,19 +73,21 @@ impl Coordinators {
 
 impl SharePositions {
     pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
-        let offset = Position::WITHOUT_AGE;
-        let partitions = self.positions.iter().map(|(at, _)| at);
-        partitions.map(move |at| Position { topic: at.topic, index: at.partition, offset })
+        self.positions.iter().filter_map(|(at, position)| {
+            let offset = position.as_ref()?.start_offset;
+            Some(Position { topic: at.topic, index: at.partition, offset })
+        })
     }
 
-    /// Compares the positions with the high watermarks. Blocks.
+    /// Compares the positions with the high watermarks. Deleted records do not count. Blocks.
     pub(super) fn lag(self, image: &Image, reader: &mut BacklogReader<'_>) -> ShareGroupLag {
         let partitions = self.positions.into_iter().filter_map(|(at, position)| {
             let topic = image.topic_by_id(at.topic)?;
-            let backlog = reader.read(topic, at.partition, Position::WITHOUT_AGE);
+            let start_offset = position.map(|position| position.start_offset);
+            let backlog = start_offset.and_then(|offset| reader.read(topic, at.partition, offset));
             Some(SharePartitionLag {
                 partition: TopicPartition { topic: topic.name.clone(), partition: at.partition },
-                start_offset: position.map(|position| position.start_offset),
+                start_offset,
                 lag: backlog.and_then(|backlog| position?.lag(backlog.end)),
             })
         });

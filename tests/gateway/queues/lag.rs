@@ -79,6 +79,16 @@ fn a_queue_that_starts_at_earliest_counts_its_untouched_partitions_everywhere() 
 }
 
 #[test]
+fn deleted_records_count_nowhere() {
+    let (broker, api) = start_with_records();
+    cli(&broker, "queue reset g --topic wide --to-earliest --execute").unwrap();
+    cli(&broker, "topic trim wide --before 4 --execute").unwrap();
+    assert_eq!(api.get("~").ok()["lag"], 18);
+    assert_eq!(listed_lag(&broker), "18");
+    assert_eq!(metric(&broker, "highwater_share_lag_sum"), 18.0);
+}
+
+#[test]
 fn a_consumer_lag_is_partial_everywhere_until_every_partition_has_an_offset() {
     let (broker, api) = start_with_records();
     cli(&broker, "group reset-offsets g --topic wide:0 --to-offset 4 --execute").unwrap();
