@@ -19,10 +19,9 @@ use crate::fetch;
 use crate::member::{Member, text};
 use crate::peer::Peer;
 use crate::records::batch;
-use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
+use crate::transactional::{ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 
 const DESCRIBE_GROUPS: i16 = 15;
-const ADD_OFFSETS_TO_TXN: i16 = 25;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const PRODUCER_FENCED: i16 = 90;
 const READ_COMMITTED: i8 = 1;

@@ -20,6 +20,7 @@ use crate::txn_markers::WRITE_TXN_MARKERS;
 
 const FIND_COORDINATOR: i16 = 10;
 pub(crate) const ADD_PARTITIONS_TO_TXN: i16 = 24;
+pub(crate) const ADD_OFFSETS_TO_TXN: i16 = 25;
 pub(crate) const END_TXN: i16 = 26;
 
 /// The FindCoordinator key type for transactional ids.

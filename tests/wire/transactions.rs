@@ -16,6 +16,7 @@ use crate::broker::TestBroker;
 use crate::id_mapping::IdMapping;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded};
+use crate::transactional::{ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN};
 
 const STEPS: &[u8] = include_bytes!("../golden/transactions/steps.jsonl.gz");
 
@@ -31,9 +32,6 @@ const OFFSET_FETCH: i16 = 9;
 const FIND_COORDINATOR: i16 = 10;
 const CREATE_TOPICS: i16 = 19;
 const INIT_PRODUCER_ID: i16 = 22;
-const ADD_PARTITIONS_TO_TXN: i16 = 24;
-const ADD_OFFSETS_TO_TXN: i16 = 25;
-const END_TXN: i16 = 26;
 const WRITE_TXN_MARKERS: i16 = 27;
 const TXN_OFFSET_COMMIT: i16 = 28;
 const DESCRIBE_PRODUCERS: i16 = 61;

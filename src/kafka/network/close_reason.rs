@@ -16,7 +16,7 @@ pub(crate) enum CloseReason {
     ClientClosed,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("idle for connections.max.idle.ms")]
+    #[error("idle for connections.max.idle.ms, or without offsets after AddOffsetsToTxn")]
     Idle,
     #[error("the broker is shutting down")]
     Shutdown,
