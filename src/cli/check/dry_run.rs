@@ -282,7 +282,12 @@ async fn add_share_groups(broker: &Arc<Broker>, report: &mut Report) {
 fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandError> {
     let is_unclean =
         report.directories.iter().any(|directory| directory.last_shutdown == "unclean");
-    for (path, change) in overlay.changes()? {
+    let changes = overlay.changes()?;
+    for (path, change) in &changes {
+        // Startup may write to a partition that has no log yet, such as a transaction's marker.
+        if path.parent().and_then(|parent| changes.get(parent)) == Some(&Change::CreatedDirectory) {
+            continue;
+        }
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let path = path.display();
         match change {
@@ -335,4 +340,30 @@ fn is_log(name: &str) -> bool {
 
 fn is_index(name: &str) -> bool {
     has_extension(name, &["index", "timeindex", "txnindex"])
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_env::OpenMode;
+
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_log_that_startup_creates_are_no_repairs() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = Env::system().files;
+        disk.create_dir_all(&root.path().join("old-0")).unwrap();
+        let overlay = Overlay::new(disk);
+        overlay.create_dir_all(&root.path().join("new-0")).unwrap();
+        for partition in ["old-0", "new-0"] {
+            for name in [PARTITION_METADATA, "00000000000000000000.index"] {
+                let path = root.path().join(partition).join(name);
+                overlay.open(&path, OpenMode::CreateNew).unwrap().write_all_at(b"x", 0).unwrap();
+            }
+        }
+        let mut report = Report::default();
+        add_changes(&overlay, &mut report).unwrap();
+        assert_eq!(report.repairs.len(), 2, "{:?}", report.repairs);
+        assert!(report.repairs.iter().all(|repair| repair.contains("old-0")));
+    }
 }
