@@ -280,7 +280,11 @@ fn is_new_log(disk: &SimulatedDisk, directory: &Path) -> bool {
     let manifest = String::from_utf8_lossy(&read("highwater-partition-manifest")).into_owned();
     let points = String::from_utf8_lossy(&read("recovery-point-offset-checkpoint")).into_owned();
     let mut offsets = points.lines().filter_map(|line| line.strip_prefix(&entry));
-    !manifest.contains(&format!(" {entry}")) && offsets.all(|offset| offset == "0")
+    // The manifest can still list a deleted topic of this name.
+    let identity = disk.read(&directory.join("partition.metadata")).unwrap().unwrap_or_default();
+    let identity = String::from_utf8_lossy(&identity);
+    let id = identity.split_once("topic_id: ").map_or("", |(_, id)| id.trim_end());
+    !manifest.contains(&format!("{id} {entry}")) && offsets.all(|offset| offset == "0")
 }
 
 /// The broker records where the last append has ended, but does not sync that.

@@ -73,7 +73,7 @@ impl StoredJournal<'_> {
     /// lacked. After an error the journal is kept, also after a [`JournalDamage`] that may have
     /// cost records.
     pub fn replay(&self) -> io::Result<u64> {
-        new_log::list_removed(self.files, self.directory)?;
+        new_log::list_removed(self)?;
         let mut restored = 0;
         let mut has_journal = false;
         self.for_each_source(|source, pass, is_stale| {

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 use highwater_env::{FileSystem, OpenMode, write_atomically};
 use highwater_records::format::{leader_epochs, partition_metadata};
@@ -13,19 +12,25 @@ use highwater_storage::manifest::Manifest;
 use highwater_storage::new_logs;
 use highwater_types::{Offset, TopicId};
 
+use super::StoredJournal;
 use crate::recovery::partition_directory::{create_empty_segment, segment_bases, topic_id_in};
 use crate::recovery::recover_segment::bypass_cache;
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 
 /// Lists the new logs that have lost their segment although the machine has not rebooted. They then
 /// stay offline, and no replay creates them from what the journal happens to have. Blocks.
-pub(super) fn list_removed(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<()> {
+pub(super) fn list_removed(journal: &StoredJournal<'_>) -> io::Result<()> {
+    let StoredJournal { files, directory, history } = *journal;
     let created = new_logs::read(files, directory)?;
     if created.is_empty() {
         return Ok(());
     }
     let manifest = Manifest::load(files, directory)?;
-    for (name, topic) in created.iter().filter(|(name, _)| manifest.topic_of(name).is_none()) {
+    for (name, topic) in &created {
+        // Either list can still have a deleted topic of this name.
+        if manifest.topic_of(name) == Some(*topic) || !history.is_assigned(name, *topic) {
+            continue;
+        }
         let segments = segment_bases(files.as_ref(), &directory.join(name.to_string()));
         if !segments.is_ok_and(|segments| !segments.is_empty()) {
             super::list(&manifest, *topic, name)?;

@@ -108,6 +108,38 @@ async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_directory_stays_offline_while_the_manifest_lists_its_predecessor() {
+    let (mut node, disk, clock) = simulated(&[]);
+    disk.enable_boot_ids();
+    node.faults.has_boot_id.store(true, Ordering::SeqCst);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", &"v".repeat(100_000)).await;
+    run.delete("t");
+    // The directory goes after a delay, and its entry with the next checkpoint.
+    for _ in 0..3 {
+        clock.advance_ms(60_000);
+        run.broker.background.run_due_jobs();
+    }
+    run.create("t", 1, &[]);
+    run.send_value("t", "lost").await;
+    let killed = disk.restarted();
+    run.stop().await;
+    let manifest = killed.read(&node.path().join("highwater-partition-manifest")).unwrap().unwrap();
+    let manifest = String::from_utf8(manifest).unwrap();
+    let entries = manifest.lines().filter(|line| line.starts_with("1 ") && line.contains(" t 0 "));
+    assert_eq!(entries.count(), 1, "only the predecessor is listed");
+
+    killed.remove_dir_all(&node.path().join("t-0")).unwrap();
+    change_disk(&mut node, &killed);
+    let run = node.start();
+    assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
+    assert_eq!(run.broker.partitions.missing_logs().len(), 1);
+    run.delete("t");
+    run.stop().await;
+}
+
 /// Each of these commands replays the journal more than once.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_command_recreates_a_removed_log_from_the_journal() {
