@@ -26,6 +26,7 @@ STABLE_BELOW_START = "only Kafka's last stable offsets are below the log start o
 ENDS_BEFORE_ABORT = "Highwater's records end before an abort marker"
 SAME_TIME = "the records at both offsets have the same timestamp"
 NO_PARTITIONS = "it has a topic without partitions"
+TRIMMED_LOGS = "only logs with deleted records are smaller"
 UNKNOWN_SERVER_ERROR = -1
 DENIALS = {29, 30, 31, 53}
 STABLE_OFFSETS = {"Fetch": "LastStableOffset", "ListOffsets": "Offset"}
@@ -60,8 +61,32 @@ def after(chapter: Any, exchange: Any) -> list[str]:
         STABLE_BELOW_START: is_stable_below_start(chapter.world, exchange),
         ENDS_BEFORE_ABORT: ends_before_abort(chapter.world, exchange),
         SAME_TIME: is_tie_of_timestamps(chapter, exchange),
+        TRIMMED_LOGS: only_trimmed_logs_are_smaller(chapter.world, exchange),
     }
     return [tag for tag, is_true in holds.items() if is_true]
+
+
+def only_trimmed_logs_are_smaller(world: Any, exchange: Any) -> bool:
+    """Internal topics are left out, because their sizes are not compared."""
+    if exchange.request.api.name != "DescribeLogDirs":
+        return False
+    kafka = log_sizes(exchange.answers[KAFKA])
+    highwater = log_sizes(exchange.answers[HIGHWATER])
+    differing = [key for key in kafka.keys() & highwater.keys() if kafka[key] != highwater[key]]
+    return bool(differing) and all(
+        key in world.cut and highwater[key] < kafka[key] for key in differing
+    )
+
+
+def log_sizes(response: Any) -> dict[tuple[str, int], int]:
+    directories = response["Results"] if isinstance(response, dict) else []
+    return {
+        (topic["Name"], partition["PartitionIndex"]): partition["PartitionSize"]
+        for directory in directories
+        for topic in directory["Topics"]
+        for partition in topic["Partitions"]
+        if not topic["Name"].startswith("__")
+    }
 
 
 def is_stable_below_start(world: Any, exchange: Any) -> bool:
