@@ -9,6 +9,7 @@
 
 mod console;
 mod forwarding;
+mod known_parameters;
 mod limits;
 mod port;
 mod request_metrics;

@@ -29,6 +29,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, Secur
 use utoipa::openapi::{Info, OpenApi};
 
 use super::forwarding::{forward_to_controller, forward_to_coordinator};
+use super::known_parameters::{KnownParameters, refuse_unknown};
 use super::request_metrics::{Meter, measure};
 use super::{console, request_spans};
 
@@ -83,9 +84,11 @@ impl Services {
     fn build_router(&self) -> Router {
         let context = &self.context;
         let (apis, description) = self.apis().split_for_parts();
+        let parameters = Arc::new(KnownParameters::of(&description));
         let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
         let guard = from_fn_with_state(Policy::new(context), browsers::guard);
         let authenticated = apis
+            .route_layer(from_fn_with_state(parameters, refuse_unknown))
             .route("/openapi.json", get(move || ready(description.clone())))
             .route("/metrics", self.metrics.clone().layer(from_fn(may_monitor)))
             .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))

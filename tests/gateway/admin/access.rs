@@ -33,10 +33,10 @@ fn acls_are_created_searched_and_deleted() {
 
     let topics = "~/acls?resource_type=TOPIC&pattern_type=ANY&operation=ANY";
     assert_eq!(admin.delete(topics).error(), (400, 400));
-    assert_eq!(
-        admin.delete(&format!("{topics}&permission=ANY&principle=User:d")).error(),
-        (400, 400)
-    );
+    for mistake in ["principle=User:d", "principal=", "resource_name="] {
+        assert_eq!(admin.delete(&format!("{topics}&permission=ANY&{mistake}")).error(), (400, 400));
+    }
+    assert_eq!(admin.delete(&format!("{topics}&permission=ANY&host=")).ok()["data"], json!([]));
     let deleted = admin.delete(&format!("{topics}&permission=ANY")).ok();
     assert_eq!(column(&deleted["data"], "operation"), json!(["READ", "WRITE"]));
     assert_eq!(names(""), json!(["x y"]));

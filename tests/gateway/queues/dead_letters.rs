@@ -28,6 +28,15 @@ fn start_with_dead_letters(copies: bool) -> (TestBroker, Api) {
     (broker, api)
 }
 
+#[test]
+fn an_empty_filter_does_not_redrive_everything() {
+    let (_broker, api) = start_with_dead_letters(COPIES);
+    for field in ["contains", "text"] {
+        let reply = api.post("~/dead-letters/redrive", json!({ "filter": { field: "" } }));
+        assert_eq!(reply.status, 422, "{}", reply.text());
+    }
+}
+
 impl Api {
     /// Rejects what is available, and waits until there are `total` dead letters.
     fn reject_all(&self, total: usize) {

@@ -1,5 +1,6 @@
 //! Likely mistakes in values are converted, or rejected with their remedy.
 
+use axum::body::Body;
 use serde_json::json;
 
 use super::{cli, start};
@@ -35,6 +36,28 @@ fn a_group_config_out_of_range_names_the_broker_setting_that_limits_it() {
         let reply = api.send("PATCH", "~/configs", &json!({ "configs": { key: value } }));
         assert!(reply.text().contains(limit), "{}", reply.text());
     }
+}
+
+#[test]
+fn a_selection_that_would_not_apply_is_refused() {
+    let (broker, api) = start(crate::builder(&[]));
+    let cluster = api.0.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    let topic = format!("/v3/clusters/{}/topics/t", cluster.as_str().unwrap());
+    let delete = |path: &str| api.0.send("DELETE", path, Body::empty()).unwrap();
+    for (reply, parameter) in [
+        (api.post("~/dead-letters/purge?dry_run=true", json!({})), "dry_run"),
+        (api.post("~/dead-letters/redrive?contains=3", json!({})), "contains"),
+        (api.delete("queues/g?topics=t"), "topics"),
+        (api.delete("groups/readers/offsets/t?partition=0"), "partition"),
+        (api.get("topics/t/search?partition=1"), "partition"),
+        (delete(&format!("{topic}?validate_only=true")), "validate_only"),
+        (delete("/subjects/t-value?version=1"), "version"),
+    ] {
+        assert_eq!(reply.status, 400, "{parameter}");
+        let message = reply.json()["message"].take();
+        assert!(message.as_str().unwrap().contains(&format!("parameter {parameter:?}")));
+    }
+    cli(&broker, "topic describe t").unwrap();
 }
 
 #[test]

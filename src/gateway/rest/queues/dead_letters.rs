@@ -240,7 +240,11 @@ pub(super) async fn redrive_dead_letters(
 ) -> Result<Response, ApiError> {
     let RedriveRequest { dlq, filter, to, skip_lost, dry_run, limit, cursor } = request;
     let of = dead_letters::find_topic(&session, &group, dlq)?;
-    let filter = filter.unwrap_or_default().into();
+    let filter = Filter::from(filter.unwrap_or_default());
+    if [&filter.contains, &filter.text].iter().any(|text| text.as_deref() == Some("")) {
+        let text = "an empty `contains` or `text` matches every dead letter; leave it out";
+        return Err(ApiError::new(422, text));
+    }
     let limit = limit.unwrap_or(1000);
     let options = RedriveOptions {
         filter,

@@ -82,12 +82,17 @@ pub(super) async fn v3_delete_acls(cluster: Cluster, Query(selector): Query<AclS
         let message = format!("{name} cannot be unspecified or UNKNOWN");
         return Err(ApiError::new(400, message).into());
     }
-    let deleted = acls::delete(&cluster.session, without_empty(selector)).await?;
+    let names = [("resource_name", &selector.resource_name), ("principal", &selector.principal)];
+    if let Some((name, _)) = names.iter().find(|(_, value)| value.as_deref() == Some("")) {
+        let message = format!("{name} is empty; leave it out to delete the ACLs with any {name}");
+        return Err(ApiError::new(400, message).into());
+    }
+    let deleted = acls::delete(&cluster.session, selector).await?;
     let data = deleted.iter().map(|binding| AclData::of(&cluster, binding)).collect();
     Ok(measured::json(&cluster.session, DeletedAcls { data }).await?)
 }
 
-/// In this API an empty name, principal or host matches every ACL.
+/// In a search, an empty name, principal or host matches every ACL.
 fn without_empty(mut selector: AclSelector) -> AclSelector {
     for text in [&mut selector.resource_name, &mut selector.principal, &mut selector.host] {
         text.take_if(|text| text.is_empty());

@@ -29,7 +29,7 @@ import { path, request } from "./http.js";
  * @returns {Promise<{ total: number, users: User[] }>}
  */
 export function listUsers(query, signal) {
-  return request("GET", "/api/v1/users", { query, signal });
+  return request("GET", "/api/v1/users", { query: { ...query, sort: undefined }, signal });
 }
 
 /**
@@ -82,7 +82,7 @@ export async function deleteAcl(acl) {
  * @returns {Promise<{ total: number, quotas: Quota[] }>}
  */
 export function listQuotas(query, signal) {
-  return request("GET", "/api/v1/quotas", { query, signal });
+  return request("GET", "/api/v1/quotas", { query: { ...query, sort: undefined }, signal });
 }
 
 /** @param {Quota} body */
