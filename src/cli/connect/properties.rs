@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use highwater_config::{FILE_BYTES_MAX, merge_client_synonyms, parse_properties};
+use highwater_config::{FILE_BYTES_MAX, Property, merge_client_synonyms, parse_properties};
 use highwater_env::{Disk, FileSystem};
 use highwater_security::Secret;
 
@@ -13,10 +13,12 @@ use super::HEADING;
 
 const BOOTSTRAP: &str = "bootstrap.servers";
 
-/// How the keys end with which other programs name a cluster.
-const ADDRESS_SUFFIXES: [&str; 6] = [
-    BOOTSTRAP,
-    "bootstrap.server",
+/// How the keys end with which other programs, or people who misremember it, name a cluster.
+const ADDRESS_SUFFIXES: [&str; 8] = [
+    "servers",
+    "server",
+    "bootstrap",
+    "broker",
     "bootstrap.controllers",
     "broker.list",
     "brokers",
@@ -125,6 +127,12 @@ impl PropertyFlags {
     ) -> Result<(BTreeMap<String, String>, Option<ValueSource>), String> {
         let profile = self.profile.as_deref().filter(|name| !name.is_empty());
         let file = self.command_config.as_deref().filter(|path| !path.is_empty());
+        if file.is_none() && origins.command_config == Some(ValueSource::CommandLine) {
+            return Err("--command-config is empty".to_owned());
+        }
+        if profile.is_none() && origins.profile == Some(ValueSource::CommandLine) {
+            return Err("--profile is empty".to_owned());
+        }
         let (path, origin) = match (profile, file) {
             (None, None) => return Ok((BTreeMap::new(), None)),
             (Some(_), Some(_)) if origins.profile == origins.command_config => {
@@ -141,13 +149,24 @@ impl PropertyFlags {
 
 /// The command would act on another cluster than the one that such a key names.
 fn refuse_other_address(properties: &BTreeMap<String, String>) -> Result<(), String> {
-    for key in properties.keys() {
-        let dotted = key.to_ascii_lowercase().replace(['_', '-'], ".");
-        if ADDRESS_SUFFIXES.iter().any(|suffix| dotted.ends_with(suffix)) {
+    for (key, value) in properties {
+        if names_address(key) {
             return Err(format!("{key} is no client property; give {BOOTSTRAP} or --broker"));
+        }
+        // As in `export KAFKA_BROKERS=…`, or after a line that ends with a backslash.
+        if value.split_once('=').is_some_and(|(inner_key, _)| names_address(inner_key)) {
+            return Err(format!(
+                "the value of {key} contains an address; put {BOOTSTRAP} on a line of its own, \
+                 and write a backslash at the end of a line as \\\\"
+            ));
         }
     }
     Ok(())
+}
+
+fn names_address(key: &str) -> bool {
+    let dotted = key.trim_end_matches(['"', ' ']).to_ascii_lowercase().replace(['_', '-'], ".");
+    ADDRESS_SUFFIXES.iter().any(|suffix| dotted.ends_with(suffix))
 }
 
 /// Reads a properties file, which may be a pipe.
@@ -157,7 +176,13 @@ pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, S
     let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
     let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
     let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
-    let mut properties = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+    let mut properties = BTreeMap::new();
+    for Property { key, value, line } in entries {
+        if names_address(&key) && properties.get(&key).is_some_and(|earlier| *earlier != value) {
+            return Err(unreadable(format!("line {line}: {key} is set a second time; remove one")));
+        }
+        properties.insert(key, value);
+    }
     merge_client_synonyms(&mut properties).map_err(unreadable)?;
     Ok(properties)
 }

@@ -72,8 +72,20 @@ fn a_file_of_librdkafka_reaches_the_cluster_that_it_names() {
     shell.fail(&format!("{list} -b $BROKER -X metadata.broker.list={address}"), "disagree");
     shell.write("kcat.conf", &format!("metadata.broker.list={address}\nbootstrap.servers=:0"));
     shell.fail(list, "disagree");
-    shell.write("kcat.conf", &format!("spring.kafka.bootstrap-servers={address}"));
-    shell.fail(list, "is no client property");
+    for (file, cause) in [
+        ("spring.kafka.bootstrap-servers=@", "is no client property"),
+        ("boostrap.servers=@", "is no client property"),
+        ("broker=@", "is no client property"),
+        (r#"{"bootstrap.servers": "@"}"#, "is no client property"),
+        ("export KAFKA_BROKERS=@", "contains an address"),
+        ("ssl.ca.location=C:\\certs\\\nbootstrap.servers=@", "contains an address"),
+        ("bootstrap.servers=@\nbootstrap.servers=:0", "line 2"),
+    ] {
+        shell.write("kcat.conf", &file.replace('@', address));
+        shell.fail(list, cause);
+    }
+    shell.fail("highwater topic list --command-config=", "is empty");
+    shell.fail("highwater topic list --profile=", "is empty");
 }
 
 #[test]
