@@ -113,6 +113,17 @@ fn patterns(properties: &mut Properties, key: &str, default: &str) -> Result<Pat
     if list.contains(['"', '\'']) || list.contains(" #") || list.contains("\t#") {
         return Err(format!("{key}: quotes or a comment would be a part of the pattern: {list}"));
     }
+    if list.replace("[;]", "").contains(';') {
+        return Err(format!(
+            "{key}: separate patterns with commas, and write a semicolon as [;]: {list}"
+        ));
+    }
+    if key.starts_with("topic") && list.split(',').any(|pattern| pattern.trim().contains(' ')) {
+        return Err(format!("{key}: separate patterns with commas: {list}"));
+    }
+    if list.trim_end().ends_with(',') {
+        return Err(format!("{key} ends with a comma; put all its patterns on one line"));
+    }
     Patterns::parse([list.as_str()]).map_err(|reason| format!("{key}: {reason}"))
 }
 
@@ -192,6 +203,10 @@ mod tests {
             ("topics.include", "*"),
             ("topics.exclude", "\"pii\""),
             ("groups.exclude", "test # not needed"),
+            ("topics.exclude", "pii;pay"),
+            ("topics.exclude", "pii pay"),
+            ("topics.exclude", "pay,"),
+            ("groups.include", "one ; two"),
             ("topic.include", "orders"),
             ("group.exclude", "test"),
             ("TOPICS_EXCLUDE", "test"),

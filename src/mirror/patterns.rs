@@ -73,7 +73,7 @@ impl Patterns {
     }
 
     /// The patterns that match none of `names`.
-    fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<&str> {
+    pub(crate) fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<&str> {
         let matched: BTreeSet<_> = names.flat_map(|name| self.0.matches(name)).collect();
         let unmatched = self.written().enumerate().filter(|(index, _)| !matched.contains(index));
         unmatched.map(|(_, pattern)| pattern).collect()

@@ -132,6 +132,18 @@ fn covers(patterns: &Patterns, topic: &TopicName) -> bool {
     patterns.is_empty() || patterns.matches(topic.as_str())
 }
 
+/// Names each pattern of `--topics` that matches none of `topics`.
+fn refuse_unmatched<'a>(
+    patterns: &Patterns,
+    topics: impl Iterator<Item = &'a TopicName>,
+) -> Refusal {
+    let mut refusal = Refusal::default();
+    for pattern in patterns.unmatched(topics.map(TopicName::as_str)) {
+        refusal.add(pattern, "no topic matches this pattern of --topics");
+    }
+    refusal
+}
+
 /// Runs the part of a command that changes nothing, unless its caller goes away.
 async fn unless_cancelled<T>(
     cancelled: impl Future<Output = ()>,

@@ -19,6 +19,7 @@ const HIDDEN: &str = "the source does not let the mirror describe it; grant the 
                       list it in topics.exclude";
 const SHADOWED: &str = "this broker has its own topic of the same name; run `highwater mirror \
                         start`, or list it in topics.exclude";
+const ABSENT: &str = "the source has no such topic; correct topics.include";
 const UNLISTED: &str = "cannot tell whether the source hides topics or groups; grant Describe on \
                         its cluster, or put plain names into topics.include and groups.include";
 
@@ -30,7 +31,7 @@ pub(super) async fn find(source: &mut Source<'_>, patterns: &Patterns) -> Result
     for name in shadowed_topics(context).iter().filter(|name| covers(patterns, name)) {
         omissions.add(name, SHADOWED);
     }
-    let candidates = match stored_topics(source).await? {
+    let mut candidates = match stored_topics(source).await? {
         Ok(stored) => stored,
         Err(_)
             if config.topics.include.has_only_names() && config.groups.include.has_only_names() =>
@@ -42,6 +43,8 @@ pub(super) async fn find(source: &mut Source<'_>, patterns: &Patterns) -> Result
             BTreeSet::new()
         }
     };
+    let absent = absent_names(context, &config.topics.include);
+    candidates.extend(absent.iter().cloned());
     let mut unlisted: Vec<_> =
         candidates.iter().filter_map(|name| TopicName::new(name).ok()).collect();
     unlisted.retain(|name| {
@@ -59,12 +62,28 @@ pub(super) async fn find(source: &mut Source<'_>, patterns: &Patterns) -> Result
     {
         let Err(error) = result else { continue };
         match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition)
+                if absent.iter().any(|absent| absent == name) =>
+            {
+                omissions.add(name, ABSENT)
+            }
             Some(ErrorCode::UnknownTopicOrPartition) => {}
             Some(ErrorCode::TopicAuthorizationFailed) => omissions.add(name, HIDDEN),
             _ => return Err(error.into()),
         }
     }
     Ok(omissions)
+}
+
+/// The plain names in `include` that match no topic of the source or of this broker.
+fn absent_names(context: &Context, include: &Patterns) -> Vec<String> {
+    let image = context.destination.image();
+    let status = context.status.borrow();
+    let known: Vec<_> = status.topics.keys().chain(image.topics.keys()).collect();
+    let unmatched = include.unmatched(known.into_iter().map(TopicName::as_str));
+    let mut names = include.names();
+    names.retain(|name| unmatched.iter().any(|pattern| pattern.replace("\\.", ".") == *name));
+    names
 }
 
 /// The topics in the source's log directories, which include those that it hides from Metadata. The

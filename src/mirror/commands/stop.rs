@@ -11,7 +11,7 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
 
 use super::promote::{logs_of, promote, skip_schema_ids};
-use super::{Refusal, abridged, covers, describe, omissions, unless_cancelled};
+use super::{Refusal, abridged, covers, describe, omissions, refuse_unmatched, unless_cancelled};
 use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
 use crate::problem::Problem;
@@ -329,9 +329,7 @@ fn select(
     if patterns.is_empty() {
         return Ok(topics.into_iter().collect());
     }
-    if topics.is_empty() && !image.topics.keys().any(|name| patterns.matches(name.as_str())) {
-        return Err(Problem::other("no topic matches --topics").into());
-    }
+    refuse_unmatched(patterns, image.topics.keys().chain(&topics)).into_result()?;
     for (topic, _) in read_only.iter().filter(|(topic, _)| covers(patterns, &topic.name)) {
         for log in logs_of(destination, topic).flatten() {
             let targets = destination.schedule_targets(&log)?.into_iter();

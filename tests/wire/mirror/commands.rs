@@ -174,7 +174,7 @@ fn mistakes_in_a_command_are_named() {
     source.assert_refuses("mirror describe", &["--mirror-config"]);
     let mirror = source.mirror();
     mirror.await_copy_of(&source);
-    mirror.assert_refuses("mirror stop --topics typo", &["no topic matches"]);
+    mirror.assert_refuses("mirror stop --topics t,typo", &["typo: no topic matches"]);
     mirror.assert_refuses("mirror stop --topics (", &["invalid pattern"]);
     assert_eq!(mirror.try_run("mirror stop --topics ,").unwrap_err().exit_code(), 2);
     assert_eq!(mirror.row("t")["state"], "MIRRORING");
@@ -315,7 +315,7 @@ fn a_stop_lasts_when_another_cluster_takes_the_address() {
     source.replace_directory(None);
     source.run("topic create other");
     mirror.restart().unwrap();
-    mirror.assert_refuses("mirror start --topics typo", &["no topic matches"]);
+    mirror.assert_refuses("mirror start --topics t,typo", &["typo: no topic matches"]);
     assert!(mirror.describe()["notes"].to_string().contains("has ended"));
     assert!(mirror.row("other").is_null());
 }

@@ -42,6 +42,12 @@ fn guarded_source() -> Node {
 }
 
 #[test]
+fn a_misspelled_topic_is_missing() {
+    let source = guarded_source();
+    assert_refused(source.bootstrap_servers(), "topics.include=t,paymnts", &["paymnts: "]);
+}
+
+#[test]
 fn a_topic_that_the_source_hides_is_missing_unless_it_is_excluded() {
     let source = guarded_source();
     source.run("topic create payroll");

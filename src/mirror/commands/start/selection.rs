@@ -9,7 +9,7 @@ use highwater_metadata::{ConfigResource, Topic};
 use highwater_types::TopicName;
 
 use crate::commands::promote::logs_of;
-use crate::commands::{Refusal, covers};
+use crate::commands::{Refusal, covers, refuse_unmatched};
 use crate::context::Context;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
@@ -21,13 +21,7 @@ pub(super) fn select(context: &Context, patterns: &Patterns) -> Result<Vec<Arc<T
     let covered = image.topics.values().filter(|topic| covers(patterns, &topic.name));
     let mut covered: Vec<_> = covered.cloned().collect();
     covered.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let mut refusal = Refusal::default();
-    if covered.is_empty()
-        && !patterns.is_empty()
-        && !status.topics.keys().any(|name| covers(patterns, name))
-    {
-        refusal.0.push("no topic matches --topics".to_owned());
-    }
+    let mut refusal = refuse_unmatched(patterns, image.topics.keys().chain(status.topics.keys()));
     covered.retain(|topic| {
         let state = image.mirror_state(&topic.name).map(|topic| topic.state);
         let obstacle = match state {
