@@ -133,6 +133,7 @@ async fn a_removed_directory_stays_offline_while_the_manifest_lists_its_predeces
 
     killed.remove_dir_all(&node.path().join("t-0")).unwrap();
     change_disk(&mut node, &killed);
+    node.faults.has_boot_id.store(true, Ordering::SeqCst);
     let run = node.start();
     assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
     assert_eq!(run.broker.partitions.missing_logs().len(), 1);
@@ -178,6 +179,7 @@ async fn no_damage_to_the_list_of_new_logs_costs_a_record() {
         let disk = killed.copy();
         damage.inflict(&disk, &node.path().join("highwater-new-logs"));
         change_disk(&mut node, &disk);
+        node.faults.has_boot_id.store(true, Ordering::SeqCst);
         let run = node.start();
         assert_eq!(values(&run, "t", 0).await, ["kept"], "{damage:?}");
         run.create("later", 1, &[]);
