@@ -54,7 +54,8 @@ fn body(template: &str, name: &str, config: &str) -> Value {
 
 fn send(api: &Api, (method, path, body): &(String, String, Value)) -> Reply {
     let all = "resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY";
-    let path = if path.ends_with("/acls") { format!("{path}?{all}") } else { path.clone() };
+    let has_filter = method == "DELETE" && path.ends_with("/acls");
+    let path = if has_filter { format!("{path}?{all}") } else { path.clone() };
     api.send(
         method,
         &path,
