@@ -61,12 +61,10 @@ pub(crate) async fn refuse_unknown(
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 
-/// The clients of Confluent's APIs send parameters of later versions. Those are tolerated where
-/// they cannot widen a deletion or an administrative change.
+/// The clients of Confluent's APIs send parameters of later versions. Those are tolerated, except
+/// in an administrative change.
 fn is_checked(method: &Method, path: &str) -> bool {
-    path.starts_with("/api/v1/")
-        || method == Method::DELETE
-        || (path.starts_with("/v3/") && method != Method::GET)
+    path.starts_with("/api/v1/") || (path.starts_with("/v3/") && method != Method::GET)
 }
 
 fn query_names(operation: &Operation) -> Vec<String> {

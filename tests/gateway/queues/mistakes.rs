@@ -51,7 +51,6 @@ fn a_selection_that_would_not_apply_is_refused() {
         (api.delete("groups/readers/offsets/t?partition=0"), "partition"),
         (api.get("topics/t/search?partition=1"), "partition"),
         (delete(&format!("{topic}?validate_only=true")), "validate_only"),
-        (delete("/subjects/t-value?version=1"), "version"),
     ] {
         assert_eq!(reply.status, 400, "{parameter}");
         let message = reply.json()["message"].take();
