@@ -17,7 +17,7 @@ pub mod wire;
 pub use ids::{DirectoryId, InvalidUuid, TopicId, Uuid};
 pub use names::{InvalidTopicName, TopicName, TopicPartition};
 pub use numbers::{
-    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, WrongUnit,
 };
 pub use spaced_json::spaced_json;
 pub use transactions::{

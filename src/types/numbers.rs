@@ -106,4 +106,34 @@ impl Timestamp {
         let implausible = 10_000_000..100_000_000_000;
         implausible.contains(&self.get()) && now.get() >= implausible.end
     }
+
+    /// Refuses a number of Unix milliseconds that is likely in another unit. The largest integers
+    /// of Java and JavaScript are the usual way to say "never", and pass.
+    pub fn check_unit(self, now: Self) -> Result<(), WrongUnit> {
+        if self.is_implausible_at(now) {
+            return Err(WrongUnit::Seconds(self));
+        }
+        match self.get() {
+            // The years 2001 to 2128.
+            1_000_000_000_000_000..5_000_000_000_000_000 => Err(WrongUnit::Microseconds(self)),
+            1_000_000_000_000_000_000..5_000_000_000_000_000_000 => {
+                Err(WrongUnit::Nanoseconds(self))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The unit that a number of Unix milliseconds seems to have. The caller must convert it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WrongUnit {
+    /// As milliseconds, the number is in January 1970.
+    #[error("the timestamp {0} is before 1974; give Unix milliseconds, not seconds")]
+    Seconds(Timestamp),
+    /// The number has 16 digits.
+    #[error("the timestamp {0} is after the year 9999; give Unix milliseconds, not microseconds")]
+    Microseconds(Timestamp),
+    /// The number has 19 digits.
+    #[error("the timestamp {0} is after the year 9999; give Unix milliseconds, not nanoseconds")]
+    Nanoseconds(Timestamp),
 }

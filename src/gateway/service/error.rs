@@ -8,7 +8,7 @@ use highwater_broker::session::{Denied, ProduceRequestError};
 use highwater_broker::{PartitionAppendError, ProduceError};
 use highwater_coordinator::transactions::TransactionError;
 use highwater_log::{AppendError, BatchRejection};
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, WrongUnit};
 use serde::Serialize;
 use tonic::{Code, Status};
 use utoipa::ToSchema;
@@ -112,6 +112,12 @@ impl From<ApiError> for Status {
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> Self {
         Self::new(40301, denied)
+    }
+}
+
+impl From<WrongUnit> for ApiError {
+    fn from(error: WrongUnit) -> Self {
+        Self::new(422, error)
     }
 }
 

@@ -20,7 +20,6 @@ pub mod search;
 pub mod streams;
 pub mod tail;
 pub(crate) mod tasks;
-pub mod timestamps;
 pub mod transactions;
 
 use std::sync::LazyLock;

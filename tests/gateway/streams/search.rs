@@ -77,18 +77,29 @@ fn a_time_range_is_inclusive_and_allows_for_late_records() {
 }
 
 #[test]
-fn a_timestamp_in_seconds_is_refused() {
+fn a_timestamp_in_another_unit_is_refused() {
     let (_broker, client) = start(&[]);
     client.produce("t", json!([{ "timestamp": 100 }])).ok();
-    for reply in [
-        client.produce("t", json!([{ "timestamp": 1_777_622_400 }])),
-        client.get("/api/v1/topics/t/search?from=1777622400"),
-        client.get("/api/v1/topics/t/search?to=1777622400"),
-        client.read("t", "timestamp=1777622400"),
+    for (time, unit) in [
+        (1_777_622_400_i64, "not seconds"),
+        (1_777_622_400_000_000, "not microseconds"),
+        (1_777_622_400_000_000_000, "not nanoseconds"),
     ] {
-        assert_eq!(reply.error().0, 422);
-        assert!(reply.text().contains("not seconds"), "{}", reply.text());
+        let reset = json!({ "to": "timestamp", "value": time, "topics": [{ "topic": "t" }] });
+        for (reply, status) in [
+            (client.produce("t", json!([{ "timestamp": time }])), 422),
+            (client.get(&format!("/api/v1/topics/t/search?from={time}")), 422),
+            (client.get(&format!("/api/v1/topics/t/search?to={time}")), 422),
+            (client.read("t", &format!("timestamp={time}")), 422),
+            (client.get(&format!("/api/v1/history?from={time}")), 422),
+            (client.get(&format!("/api/v1/history/busiest?to={time}")), 422),
+            (client.post("/api/v1/groups/g/reset-offsets", "application/json", &reset), 400),
+        ] {
+            assert_eq!(reply.error().0, status);
+            assert!(reply.text().contains(unit), "{}", reply.text());
+        }
     }
+    assert_eq!(offsets(&client, &format!("to={}", i64::MAX)), json!([0]));
 }
 
 #[test]

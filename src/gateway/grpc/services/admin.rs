@@ -7,7 +7,6 @@ use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
 use highwater_gateway_service::admin::{cluster, offsets};
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::timestamps::check_unit;
 use highwater_types::PartitionIndex;
 use tonic::{Request, Status};
 
@@ -122,7 +121,7 @@ impl Admin for Services {
             Query::Boundary(boundary) => convert::boundary(boundary)?,
             Query::Timestamp(time) => {
                 let time = convert::timestamp(time)?;
-                check_unit(time, call.session.clock().wall())?;
+                time.check_unit(call.session.clock().wall()).map_err(ApiError::from)?;
                 OffsetQuery::At(time)
             }
         };

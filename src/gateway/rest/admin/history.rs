@@ -137,7 +137,7 @@ pub(super) async fn get_history(
     Query(query): Query<HistoryQuery>,
 ) -> Result<Response, ApiError> {
     let Reported { value, missing_brokers } =
-        session.history(query.broker.map(BrokerId::new), query.period()).await?;
+        session.history(query.broker.map(BrokerId::new), query.period(&session)?).await?;
     let history = LoadHistory {
         interval_ms: SAMPLE_INTERVAL.as_millis() as u64,
         bounds_us: DurationHistogram::BOUNDS_MICROS.to_vec(),
@@ -155,7 +155,7 @@ pub(super) async fn list_busiest(
     Query(query): Query<HistoryQuery>,
 ) -> Result<Response, ApiError> {
     let Reported { value: Busiest { topics, clients }, missing_brokers } =
-        session.busiest(query.broker.map(BrokerId::new), query.period()).await?;
+        session.busiest(query.broker.map(BrokerId::new), query.period(&session)?).await?;
     let sources = off_thread(move || BusiestSources {
         topics: ranked(topics).map(|(topic, load)| BusyTopic { topic, load }).collect(),
         clients: ranked(clients)
@@ -186,8 +186,12 @@ fn ranked<K>(loads: BTreeMap<K, Load>) -> impl Iterator<Item = (K, SourceLoad)> 
 }
 
 impl HistoryQuery {
-    fn period(&self) -> RangeInclusive<Timestamp> {
-        Timestamp::new(self.from.unwrap_or(0))..=Timestamp::new(self.to.unwrap_or(i64::MAX))
+    fn period(&self, session: &Session) -> Result<RangeInclusive<Timestamp>, ApiError> {
+        let from = Timestamp::new(self.from.unwrap_or(0));
+        let to = Timestamp::new(self.to.unwrap_or(i64::MAX));
+        from.check_unit(session.clock().wall())?;
+        to.check_unit(session.clock().wall())?;
+        Ok(from..=to)
     }
 }
 

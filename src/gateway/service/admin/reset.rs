@@ -155,16 +155,11 @@ async fn plan_all(
         ResetTarget::Timestamp(..0) => {
             return Err(ApiError::new(INVALID, "the timestamp must not be negative"));
         }
-        ResetTarget::Timestamp(millis)
-            if Timestamp::new(millis).is_implausible_at(session.clock().wall()) =>
-        {
-            let message = format!(
-                "the timestamp {millis} is before 1974; give Unix milliseconds, not seconds"
-            );
-            return Err(ApiError::new(INVALID, message));
-        }
         ResetTarget::Timestamp(millis) => {
-            let query = OffsetQuery::At(Timestamp::new(millis));
+            let time = Timestamp::new(millis);
+            let checked = time.check_unit(session.clock().wall());
+            checked.map_err(|error| ApiError::new(INVALID, error))?;
+            let query = OffsetQuery::At(time);
             find_all(session, partitions, query)
                 .await?
                 .into_iter()

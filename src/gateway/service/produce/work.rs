@@ -10,7 +10,6 @@ use highwater_types::{PartitionIndex, Timestamp};
 
 use super::{RecordRef, RecordResult, Records, Written};
 use crate::error::ApiError;
-use crate::timestamps::check_unit;
 
 /// Also for a topic that accepts larger batches, since a consumer must fetch a batch as a whole.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
@@ -63,7 +62,7 @@ impl<R: Records> Work<R> {
             if timestamp.is_some_and(|timestamp| timestamp.get() < 0) {
                 return Err(ApiError::new(422, format!("record {index} has a negative timestamp")));
             }
-            timestamp.map_or(Ok(()), |timestamp| check_unit(timestamp, self.now))?;
+            timestamp.map_or(Ok(()), |timestamp| timestamp.check_unit(self.now))?;
             self.queues.entry(partition).or_default().push(index);
         }
         self.results.resize(self.records.count(), None);

@@ -26,7 +26,6 @@ pub use self::epochs::NextOffset;
 pub(crate) use self::epochs::{add_epochs, check_epoch, of_another_copy};
 use self::epochs::{check_unverified, resolve_missing_epochs};
 use super::error::ApiError;
-use super::timestamps::check_unit;
 use super::{open_session, quotas, reserve};
 
 /// The error code for an offset outside the log.
@@ -221,7 +220,7 @@ pub(crate) async fn find_offsets(
     isolation: Isolation,
 ) -> Result<Vec<Offset>, ApiError> {
     if let OffsetQuery::At(time) = query {
-        check_unit(time, session.clock().wall())?;
+        time.check_unit(session.clock().wall())?;
     }
     let described = session.topic_for_offsets(topic)?;
     // The end is looked up first, so that it is not past a record that arrives in between.

@@ -26,7 +26,6 @@ use super::error::ApiError;
 use super::filter::RecordFilter;
 use super::read::scan::Scanner;
 use super::read::{OFFSET_OUT_OF_RANGE, OVER_QUOTA, Skipped, find_offset, find_offsets};
-use super::timestamps::check_unit;
 
 /// Larger values of a [`Search`] are lowered to these.
 const RECORDS_MAX: usize = 10_000;
@@ -171,7 +170,7 @@ impl Search {
             return Ok(partitions.iter().filter_map(remaining).collect());
         }
         let find = |query| find_offsets(session, topic, partitions, query, self.isolation);
-        self.filter.to.map_or(Ok(()), |to| check_unit(to, session.clock().wall()))?;
+        self.filter.to.map_or(Ok(()), |to| to.check_unit(session.clock().wall()))?;
         let end = self.filter.to.zip(self.lateness_ms).map(|(to, lateness_ms)| {
             OffsetQuery::At(Timestamp::new(to.get().saturating_add(lateness_ms).saturating_add(1)))
         });
