@@ -21,9 +21,9 @@ use crate::records::{GroupRecord, OffsetCommitValue};
 
 #[derive(Clone, Debug)]
 pub enum MirrorCommand {
-    /// Makes `offsets` the copied offsets of the group in `topics`. A group with members is left
-    /// alone, and gets NON_EMPTY_GROUP if an offset would have changed. So does any group with a
-    /// local commit that is behind the source's, after its other offsets are copied.
+    /// Makes `offsets` the copied offsets of the group in `topics`, except in those that a member
+    /// subscribes to. After its other offsets are copied, the group gets NON_EMPTY_GROUP if one of
+    /// those would have changed, or if a local commit is behind the source's.
     Copy { group: GroupId, topics: Arc<HashSet<TopicName>>, offsets: Vec<CopiedOffset> },
     /// Gives all offsets of these topics a commit timestamp, and lowers those that are beyond the
     /// end of their log.
@@ -94,33 +94,35 @@ fn copy(
     offsets: &[CopiedOffset],
 ) -> Result<(), ErrorCode> {
     let has_members = !commit::accepts_outside_commit(shard, turn, group);
+    let kind = GroupKind::of(shard, turn.hard(), group.as_str());
     let state_of = |topic: &TopicName| {
         let state = turn.image.mirror_state(topic).filter(|_| topics.contains(topic));
         state.filter(|topic| topic.state == MirrorState::Mirroring)
     };
     let stored = &turn.hard().offsets;
     let mut changes = Vec::new();
-    let mut differs = false;
-    let mut is_behind = false;
+    let mut is_incomplete = false;
     for of_topic in offsets.chunk_by(|a, b| a.topic == b.topic) {
         let Some(state) = state_of(&of_topic[0].topic) else { continue };
+        let is_in_use = has_members
+            && kind.is_some_and(|kind| {
+                kind.is_subscribed(shard, turn.hard(), group, &of_topic[0].topic)
+            });
         for copied in of_topic {
             let present = stored.get(group.as_str(), copied.topic.as_str(), copied.partition);
             let stamp = present.as_ref().map(|present| present.commit_timestamp);
             let is_equal = present.as_ref().is_some_and(|present| copied.is_stored_as(present));
             let is_copied = is_equal && stamp == Some(state.changed_at);
-            if !is_copied && stamp.is_none_or(|stamp| state.may_replace(stamp)) {
-                differs |= !is_equal;
-                changes.push((copied, state.changed_at));
+            if is_copied || stamp.is_some_and(|stamp| !state.may_replace(stamp)) {
+                is_incomplete |= present.is_some_and(|present| present.offset < copied.offset);
+            } else if is_in_use {
+                is_incomplete |= !is_equal;
             } else {
-                is_behind |= present.is_some_and(|present| present.offset < copied.offset);
+                changes.push((copied, state.changed_at));
             }
         }
     }
-    if has_members {
-        return if differs || is_behind { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) };
-    }
-    let has_moved = has_moved(shard, turn, group);
+    let has_moved = has_members || has_moved(shard, turn, group);
     let kept: HashSet<_> = offsets.iter().map(|copied| (&copied.topic, copied.partition)).collect();
     let is_gone = |present: &CommittedOffset<'_>| {
         !has_moved
@@ -139,7 +141,7 @@ fn copy(
     for (copied, stamp) in changes {
         write(shard, turn, group, copied, stamp);
     }
-    if is_behind { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) }
+    if is_incomplete { Err(ErrorCode::NonEmptyGroup) } else { Ok(()) }
 }
 
 /// A group that has had members or commits here still needs the copied offsets of idle partitions.

@@ -28,6 +28,8 @@ const READING_WATERMARKS: &str = "reading the high watermarks";
 const TRANSACTIONS_NAMED_MAX: usize = 1_000;
 const LOST_SCHEMAS: &str = "schemas that were registered during the lag are missing, and their ids \
                             are skipped; import them to read their records";
+const GROUP_IN_USE: &str = "it lacks the source's offsets, because it has members or commits here; \
+                            let it catch up, or stop its consumers and delete it here";
 
 type Watermarks = BTreeMap<TopicPartition, Offset>;
 
@@ -191,8 +193,11 @@ async fn attempt(
     check_logs(context, &later)?;
     damage(context, &topics).into_result()?;
     step.set("storing the committed offsets");
-    groups.apply_offsets(&offsets, &topics).await?;
-    Ok(topics)
+    let mut refusal = Refusal::default();
+    for group in groups.apply_offsets(&offsets, &topics).await? {
+        refusal.add(format_args!("group {group}"), GROUP_IN_USE);
+    }
+    refusal.into_result().map(|()| topics)
 }
 
 /// Copies topics, configs and ACLs, and returns the topics to stop.

@@ -50,6 +50,15 @@ struct GatedOffsets {
     unreached: BTreeMap<TopicPartition, Offset>,
 }
 
+/// The outcome of copying the start offsets of a share group.
+enum ShareOffsets {
+    Copied,
+    /// Local consumers have got further than the source's.
+    Ahead,
+    /// The group has members here, so it keeps its offsets.
+    InUse,
+}
+
 impl<'a> GroupRefresher<'a> {
     pub(crate) fn new(context: &'a Context) -> Self {
         Self {
@@ -174,18 +183,18 @@ impl<'a> GroupRefresher<'a> {
                 && !log.is_some_and(|log| log.is_ok_and(|log| log.offsets().end >= *offset))
         });
         match self.gated.take_if(|gated| gated.unreached.is_empty()) {
-            Some(gated) => self.apply_offsets(&gated.offsets, &topics).await,
+            Some(gated) => self.apply_offsets(&gated.offsets, &topics).await.map(drop),
             None => Ok(()),
         }
     }
 
     /// Applies the offsets in `topics`, once their logs are durable. A group that fails does not
-    /// hold up the others.
-    pub(crate) async fn apply_offsets(
+    /// hold up the others. Returns the groups that lack offsets because they are in use here.
+    pub(crate) async fn apply_offsets<'o>(
         &self,
-        all: &GroupOffsets,
+        all: &'o GroupOffsets,
         topics: &[TopicName],
-    ) -> Result<(), Problem> {
+    ) -> Result<Vec<&'o str>, Problem> {
         let destination = &self.context.destination;
         let image = destination.image();
         let local: Vec<Arc<Topic>> =
@@ -215,20 +224,22 @@ impl<'a> GroupRefresher<'a> {
                 }
             }
         }
+        let mut ahead = Vec::new();
         for (group, offsets) in &all.shares {
             let offsets = offsets.iter().filter(|(name, _)| topics.contains(&name.topic));
             match self.copy_share_offsets(group, offsets).await {
-                Ok(true) => {}
-                Ok(false) => in_use.push(group),
+                Ok(ShareOffsets::Copied) => {}
+                Ok(ShareOffsets::Ahead) => ahead.push(group.as_str()),
+                Ok(ShareOffsets::InUse) => in_use.push(group),
                 Err(error) => {
                     let what = format!("cannot copy the offsets of share group {group}");
                     problem = Some(error.during(what));
                 }
             }
         }
-        self.note_groups_in_use(&in_use);
+        self.note_groups_in_use(&[&in_use[..], &ahead].concat());
         self.context.status.borrow_mut().offsets_read_at = Some(all.read_at);
-        problem.map_or(Ok(()), Err)
+        problem.map_or(Ok(in_use), Err)
     }
 
     fn note_groups_in_use(&self, groups: &[&str]) {
@@ -250,13 +261,13 @@ impl<'a> GroupRefresher<'a> {
         Some(CopiedOffset { offset, leader_epoch, ..copied.clone() })
     }
 
-    /// Returns false if the group keeps other offsets than the source's. A start offset does not
-    /// move back after a local acknowledgement, since local consumers may have got further.
+    /// A start offset does not move back after a local acknowledgement, since local consumers may
+    /// have got further.
     async fn copy_share_offsets(
         &self,
         group: &str,
         offsets: impl Iterator<Item = &(TopicPartition, Offset)>,
-    ) -> Result<bool, Problem> {
+    ) -> Result<ShareOffsets, Problem> {
         let destination = &self.context.destination;
         let image = destination.image();
         let local = destination.share_offsets(group).await?;
@@ -275,6 +286,9 @@ impl<'a> GroupRefresher<'a> {
                 _ => changes.push((name.clone(), offset)),
             }
         }
-        Ok(destination.set_share_offsets(group, &changes).await? && !is_ahead)
+        if !destination.set_share_offsets(group, &changes).await? {
+            return Ok(ShareOffsets::InUse);
+        }
+        Ok(if is_ahead { ShareOffsets::Ahead } else { ShareOffsets::Copied })
     }
 }

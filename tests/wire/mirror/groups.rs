@@ -57,20 +57,54 @@ fn an_offset_that_a_local_consumer_has_committed_stays_also_after_a_restart() {
     assert_eq!(mirror.committed("g", "t").unwrap().metadata, "local");
 }
 
+fn consumer_of(group: &str, topic: &str) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(600_000)
+        .with_subscribed_topic_names(Some(vec![text(topic).into()]))
+        .with_topic_partitions(Some(Vec::new()))
+}
+
+fn worker_of(group: &str, topic: &str) -> ShareGroupHeartbeatRequest {
+    ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text("member"))
+        .with_subscribed_topic_names(Some(vec![text(topic).into()]))
+}
+
 #[test]
-fn a_group_with_local_members_is_left_alone() {
+fn stop_refuses_while_local_members_keep_the_offsets_of_the_source_out() {
+    let source = source_with_records();
+    source.commit("g", "t", (1, 0, ""));
+    start_queue_at(&source, 1);
+    let mirror = source.mirror();
+    await_refresh(&source, &mirror);
+    let mut members = mirror.connect();
+    assert_eq!(members.call(1, &consumer_of("g", "t")).unwrap().error_code, 0);
+    assert_eq!(members.call(1, &worker_of("q", "other")).unwrap().error_code, 0);
+    source.commit("g", "t", (2, 0, ""));
+    start_queue_at(&source, 2);
+    mirror.assert_refuses("mirror stop --wait 0", &["group g: it lacks", "group q: it lacks"]);
+    assert_eq!(mirror.committed("g", "t").unwrap().offset, 1);
+
+    members.call(1, &consumer_of("g", "t").with_member_epoch(-1)).unwrap();
+    members.call(1, &worker_of("q", "other").with_member_epoch(-1)).unwrap();
+    mirror.run("mirror stop");
+    assert_eq!(mirror.committed("g", "t").unwrap().offset, 2);
+    assert_eq!(mirror.run("queue receive q --topic t --max 1"), "c\n");
+}
+
+#[test]
+fn a_local_member_does_not_keep_out_the_offsets_of_other_topics() {
     let source = source_with_records();
     source.commit("g", "t", (1, 0, ""));
     let mirror = source.mirror();
     mirror.await_commit("g", "t", 1);
-    let join =
-        join_request("g", 0).with_session_timeout_ms(600_000).with_rebalance_timeout_ms(600_000);
-    let mut member = mirror.connect();
-    assert_eq!(member.call(3, &join).unwrap().error_code, 0);
+    assert_eq!(mirror.connect().call(1, &consumer_of("g", "other")).unwrap().error_code, 0);
     source.commit("g", "t", (2, 0, ""));
-    await_refresh(&source, &mirror);
-    assert!(mirror.run("mirror stop").contains("offsets are not copied: g"));
-    assert_eq!(mirror.committed("g", "t").unwrap().offset, 1);
+    mirror.run("mirror stop");
+    assert_eq!(mirror.committed("g", "t").unwrap().offset, 2);
 }
 
 #[test]
@@ -116,6 +150,7 @@ fn a_group_that_has_gone_back_to_the_source_is_named_until_it_is_deleted_here() 
     source.commit("g", "t", (2, 0, ""));
     await_refresh(&source, &mirror);
     assert!(mirror.run("mirror describe").contains("offsets are not copied: g\n"));
+    mirror.assert_refuses("mirror stop --wait 0", &["group g: it lacks", "delete it here"]);
     mirror.run("group delete g");
     assert!(!mirror.run("mirror stop").contains("not copied"));
     assert_eq!(mirror.committed("g", "t").unwrap().offset, 2);
@@ -340,21 +375,10 @@ fn start_refuses_while_consumers_run_that_would_skip_records() {
     mirror.run("mirror stop");
     start_queue_at(&mirror, 3);
     let mut members = mirror.connect();
-    let mut queue_member = ShareGroupHeartbeatRequest::default()
-        .with_group_id(text("q").into())
-        .with_member_id(text("member"))
-        .with_subscribed_topic_names(Some(vec![text("t").into()]));
+    let mut queue_member = worker_of("q", "t");
     assert_eq!(members.call(1, &queue_member).unwrap().error_code, 0);
-    let group_member = |group: &str, topic: &str| {
-        ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(text(group).into())
-            .with_member_id(text("member"))
-            .with_rebalance_timeout_ms(600_000)
-            .with_subscribed_topic_names(Some(vec![text(topic).into()]))
-            .with_topic_partitions(Some(Vec::new()))
-    };
     for (group, topic) in [("g", "t"), ("unrelated", "other")] {
-        assert_eq!(members.call(1, &group_member(group, topic)).unwrap().error_code, 0);
+        assert_eq!(members.call(1, &consumer_of(group, topic)).unwrap().error_code, 0);
     }
     let refused = || {
         let error = mirror.try_run("mirror start --truncate").unwrap_err().to_string();
@@ -371,7 +395,7 @@ fn start_refuses_while_consumers_run_that_would_skip_records() {
     queue_member.member_epoch = -1;
     assert_eq!(members.call(1, &queue_member).unwrap().error_code, 0);
     assert_eq!(
-        members.call(1, &group_member("g", "t").with_member_epoch(-1)).unwrap().error_code,
+        members.call(1, &consumer_of("g", "t").with_member_epoch(-1)).unwrap().error_code,
         0
     );
     mirror.run("mirror start --truncate");
