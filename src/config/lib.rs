@@ -59,7 +59,7 @@ pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
 pub use load::{LoadError, Loaded, load, load_with_host_name};
 pub use overrides::broker::{validate_effective_settings, validate_tls_changes};
 pub use setting::trim_value;
-pub use setting::units::{parse_bytes, parse_millis, without_unit};
+pub use setting::units::{parse_bytes, parse_duration, parse_millis, without_unit};
 pub use setting::value::Value;
 pub use text::{
     EncodingError, UNDECODED, decode_commented_text, decode_text, decode_text_lossy, read_text_file,

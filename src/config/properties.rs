@@ -2,8 +2,8 @@
 //! after the key, comments with `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
 //!
 //! For config files, unlike Java, this reads UTF-8 (see `text`) and treats no-break and zero-width
-//! spaces, which are common in text copied from web pages, as white space. Files that a broker has
-//! written get no such tolerance.
+//! spaces, which are common in text copied from web pages, as white space. A comment may also start
+//! with `;`, as in an INI file. Files that a broker has written get no such tolerance.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -20,6 +20,8 @@ pub struct Property {
     pub key: String,
     /// Value with its escapes resolved.
     pub value: String,
+    /// The value as it is written, if it has a backslash that Java would not have written.
+    pub literal: Option<String>,
     /// Number of the line it starts on, from 1.
     pub line: usize,
 }
@@ -63,6 +65,10 @@ impl Syntax {
             Self::Tolerant => is_blank(c),
             Self::Strict => matches!(c, ' ' | '\t' | '\u{c}'),
         }
+    }
+
+    fn is_comment(self, line: &str) -> bool {
+        line.starts_with(['#', '!']) || (self == Self::Tolerant && line.starts_with(';'))
     }
 }
 
@@ -112,14 +118,15 @@ fn tolerant_entry(line: usize, text: &str) -> Result<Entry, (InvalidProperty, Op
         let key = if key.contains(UNDECODED) { None } else { Some(key) };
         return Err((InvalidProperty::Encoding(EncodingError { line }), key));
     }
-    let value = if LIBRDKAFKA_LOGIN.contains(&key.as_str()) && has_literal_backslash(&written) {
+    let literal = has_literal_backslash(&written).then(|| written.clone());
+    let value = if LIBRDKAFKA_LOGIN.contains(&key.as_str()) && literal.is_some() {
         Some(written)
     } else {
         unescape(&written, Syntax::Tolerant)
     };
     let Some(value) = value else { return Err((malformed, Some(key))) };
     Ok(Entry {
-        property: Property { key, value, line },
+        property: Property { key, value, literal, line },
         has_dropped_backslash: has_dropped_backslash(text),
         has_broken_continuation: continued(text.trim_end_matches(is_blank)).is_some(),
     })
@@ -167,7 +174,7 @@ fn logical_lines<'a>(
     for (index, raw) in natural.enumerate() {
         let part = raw.trim_start_matches(|c| syntax.is_blank(c));
         let starts_entry = open.as_ref().is_none_or(|(_, joined)| joined.is_empty());
-        if starts_entry && (part.is_empty() || part.starts_with(['#', '!'])) {
+        if starts_entry && (part.is_empty() || syntax.is_comment(part)) {
             continue;
         }
         let (_, joined) = open.get_or_insert_with(|| (index + 1, String::new()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_broker::topics::is_internal;
 use highwater_config::{
-    FILE_BYTES_MAX, merge_client_synonyms, parse_properties, resolve_client_placeholders,
+    FILE_BYTES_MAX, Property, merge_client_synonyms, parse_properties, resolve_client_placeholders,
 };
 use highwater_env::{self as env, FileSystem};
 use highwater_kafka_client::ClusterOptions;
@@ -45,21 +45,7 @@ impl MirrorConfig {
     /// Reads the file, which may be a pipe, and the key stores that it names. Blocks.
     pub fn read(files: &dyn FileSystem, path: &Path) -> Result<Self, String> {
         let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-        let entries = parse_properties(&bytes.ok_or("no such file")?);
-        let entries = entries.map_err(|error| error.to_string())?;
-        let mut properties = Properties::new();
-        for entry in entries {
-            let is_changed = properties.get(&entry.key).is_some_and(|value| *value != entry.value);
-            let is_address = ["bootstrap.servers", "metadata.broker.list"].contains(&&*entry.key);
-            if is_changed && (is_selection(&entry.key) || is_address) {
-                return Err(format!(
-                    "line {}: {} is set a second time; put all its values on one line",
-                    entry.line, entry.key
-                ));
-            }
-            properties.insert(entry.key, entry.value);
-        }
-        Self::parse(properties)
+        Self::parse(read_properties(&bytes.ok_or("no such file")?)?)
     }
 
     fn parse(mut properties: Properties) -> Result<Self, String> {
@@ -99,6 +85,33 @@ impl MirrorConfig {
         }
         !is_internal(name) && self.topics.contains(name)
     }
+}
+
+fn read_properties(bytes: &[u8]) -> Result<Properties, String> {
+    let mut properties = Properties::new();
+    for entry in parse_properties(bytes).map_err(|error| error.to_string())? {
+        let Property { key, mut value, literal, line } = entry;
+        // Java would drop these backslashes, and the pattern would match other names.
+        if is_selection(&key)
+            && let Some(literal) = literal
+        {
+            if literal.contains(r"\\") {
+                return Err(format!(
+                    "line {line}: {key} has single and double backslashes; double all of them"
+                ));
+            }
+            value = literal;
+        }
+        let is_changed = properties.get(&key).is_some_and(|earlier| *earlier != value);
+        let is_address = ["bootstrap.servers", "metadata.broker.list"].contains(&key.as_str());
+        if is_changed && (is_selection(&key) || is_address) {
+            return Err(format!(
+                "line {line}: {key} is set a second time; put all its values on one line"
+            ));
+        }
+        properties.insert(key, value);
+    }
+    Ok(properties)
 }
 
 fn selection(properties: &mut Properties, kind: &str, excluded: &str) -> Result<Selection, String> {
@@ -186,6 +199,20 @@ mod tests {
         assert!(!default.selects_topic("__remote_log_metadata"));
         let all = parse(&[("topics.exclude", "")]).unwrap();
         assert!(all.selects_topic("__own") && !all.selects_topic("__consumer_offsets"));
+    }
+
+    #[test]
+    fn a_pattern_means_the_same_with_single_and_with_double_backslashes() {
+        let single = r"topics.include=prod\..*
+            topics.exclude=.*sec\w+";
+        for lines in [single.to_owned(), single.replace('\\', r"\\")] {
+            let file = format!("bootstrap.servers=source:9092\n{lines}");
+            let config = MirrorConfig::parse(read_properties(file.as_bytes()).unwrap()).unwrap();
+            let names = ["prod.orders", "products", "prod.secret"];
+            assert_eq!(names.map(|name| config.selects_topic(name)), [true, false, false]);
+        }
+        let error = read_properties(br"groups.exclude=a\\.\d").unwrap_err();
+        assert!(error.starts_with("line 1: groups.exclude"), "{error}");
     }
 
     #[test]

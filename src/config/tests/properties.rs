@@ -87,7 +87,12 @@ fn bytes_that_are_not_utf_8_are_refused_outside_comments() {
     let entries = parse_properties(b"# caf\xe9\nrack=caf\xc3\xa9").unwrap();
     assert_eq!(
         entries,
-        [Property { key: "rack".to_owned(), value: "caf\u{e9}".to_owned(), line: 2 }]
+        [Property {
+            key: "rack".to_owned(),
+            value: "caf\u{e9}".to_owned(),
+            literal: None,
+            line: 2
+        }]
     );
     for file in [&b"a=1\nrack=caf\xe9"[..], b"a=1\ncaf\xe9=1", b"a=1\nb\0=\x001\0"] {
         let error = InvalidProperty::Encoding(EncodingError { line: 2 });
@@ -121,12 +126,21 @@ fn escaped(text: &str) -> String {
         .collect()
 }
 
+#[test]
+fn every_kind_of_comment_may_hold_any_bytes() {
+    let properties =
+        parse_properties(b"# caf\xe9\n! caf\xe9\n; caf\xe9\n ;a=1\nb=2,\\\n;3").unwrap();
+    let entries: Vec<_> = properties.iter().map(|entry| (&*entry.key, &*entry.value)).collect();
+    assert_eq!(entries, [("b", "2,;3")]);
+}
+
 proptest! {
     #[test]
     fn escaped_entries_round_trip(key in ".+", value in ".*") {
         let text = format!("{}={}", escaped(&key), escaped(&value));
         let entries = parse_properties(text.as_bytes()).unwrap();
-        prop_assert_eq!(entries, vec![Property { key, value, line: 1 }]);
+        let read = entries.into_iter().map(|entry| (entry.key, entry.value, entry.line));
+        prop_assert_eq!(Vec::from_iter(read), [(key, value, 1)]);
     }
 
     #[test]
