@@ -26,9 +26,8 @@ static TIMESTAMP_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(pattern).expect("the pattern is valid")
 });
 
-static DURATION_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?x-u)^ ( (\d+d)? (\d+h)? (\d+m)? (\d+(\.\d+)?s)? (\d+ms)?
-        | P (\d+D)? (T (\d+H)? (\d+M)? (\d+(\.\d+)?S)?)? ) $";
+static ISO_DURATION_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"(?x-u)^ P (\d+D)? (T (\d+H)? (\d+M)? (\d+(\.\d+)?S)?)? $";
     Regex::new(pattern).expect("the pattern is valid")
 });
 
@@ -45,15 +44,21 @@ pub(super) fn parse_timestamp(text: &str) -> Result<Timestamp, String> {
     millis.map(Timestamp::new).ok_or_else(|| EXPECTED_TIMESTAMP.to_owned())
 }
 
-/// Parses days, hours, minutes and seconds, truncated to milliseconds: `P1DT12H`, `1d12h` or
-/// `@1d12h`.
+/// Parses a duration as settings have it, or in ISO 8601: `1d12h`, `@1d12h` or `P1DT12H`.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let text = text.strip_prefix('@').unwrap_or(text);
-    let span = DURATION_SYNTAX.is_match(text).then(|| text.parse::<Span>().ok()).flatten();
-    span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok())
-        .and_then(|duration| u64::try_from(duration.as_millis()).ok())
-        .map(Duration::from_millis)
-        .ok_or_else(|| EXPECTED_DURATION.to_owned())
+    let duration = highwater_config::parse_duration(text).or_else(|| parse_iso_duration(text));
+    duration.ok_or_else(|| EXPECTED_DURATION.to_owned())
+}
+
+/// Truncates to milliseconds.
+fn parse_iso_duration(text: &str) -> Option<Duration> {
+    if !ISO_DURATION_SYNTAX.is_match(text) {
+        return None;
+    }
+    let span: Span = text.parse().ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Some(Duration::from_millis(duration.as_millis().try_into().ok()?))
 }
 
 /// Like [`parse_duration`], for how long a command waits. A plain number means seconds.
@@ -62,20 +67,6 @@ pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
         Ok(seconds) => Ok(Duration::from_secs(seconds.into())),
         Err(_) => parse_duration(text),
     }
-}
-
-/// Refuses a number of Unix milliseconds that is likely in another unit.
-pub(super) fn check_unit(time: Timestamp, now: Timestamp) -> Result<(), String> {
-    /// In March 1973 as microseconds, and in the year 5138 as milliseconds.
-    const MICROSECONDS_FROM: i64 = 100_000_000_000_000;
-    let (year, unit) = if time.is_implausible_at(now) {
-        ("before 1974", "seconds")
-    } else if time.get() >= MICROSECONDS_FROM {
-        ("after 5000", "microseconds or nanoseconds")
-    } else {
-        return Ok(());
-    };
-    Err(format!("the timestamp {time} is {year}; give Unix milliseconds, not {unit}"))
 }
 
 /// The current time minus `age`, clamped to the Unix epoch.
@@ -180,6 +171,8 @@ mod tests {
             ("15m", 900_000),
             ("@1d12h", 129_600_000),
             ("1.5s", 1_500),
+            ("1h 30min", 5_400_000),
+            ("2 weeks", 1_209_600_000),
             ("500ms", 500),
             ("1m1s500ms", 61_500),
             ("PT1.5S", 1_500),
@@ -198,6 +191,8 @@ mod tests {
             "P",
             "PT",
             "P1DT",
+            "15",
+            "-15m",
             "15M",
             "P15M",
             "PT15",

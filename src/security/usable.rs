@@ -3,7 +3,7 @@
 
 use highwater_types::TopicName;
 
-use crate::acl::{Acl, PatternType, ResourceType};
+use crate::acl::{Acl, Operation, PatternType, ResourceType};
 
 /// Why an entry could never apply. The user must correct it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +16,10 @@ pub enum UnusableEntry {
     UserName,
     #[error("* is a wildcard only in User:*, which stands for everyone")]
     PrincipalPattern,
+    #[error("an ACL has one principal; create one ACL for each")]
+    PrincipalList,
+    #[error("a resource of the type {0} has no operation {1}")]
+    Operation(ResourceType, Operation),
     #[error("the host must be an IP address, a CIDR range or *; a host name would never match")]
     Host,
     #[error(
@@ -47,6 +51,16 @@ pub fn check_acl(acl: &Acl) -> Result<(), UnusableEntry> {
     if user != "*" && user.ends_with('*') {
         return Err(UnusableEntry::PrincipalPattern);
     }
+    // A distinguished name has commas too.
+    if user.split([',', ';', ' ']).any(|part| part.starts_with("User:")) {
+        return Err(UnusableEntry::PrincipalList);
+    }
+    let (resource_type, operation) = (acl.pattern.resource_type, acl.operation);
+    // Kafka's list lacks this one, although it permits the deletion of any topic.
+    let deletes_topics = (resource_type, operation) == (ResourceType::Cluster, Operation::Delete);
+    if !deletes_topics && !supported_operations(resource_type).contains(&operation) {
+        return Err(UnusableEntry::Operation(resource_type, operation));
+    }
     if acl.host.matches_nothing() {
         return Err(UnusableEntry::Host);
     }
@@ -68,4 +82,28 @@ pub fn check_acl(acl: &Acl) -> Result<(), UnusableEntry> {
         return Err(UnusableEntry::ResourceName);
     }
     Ok(())
+}
+
+/// Kafka's `AclEntry.supportedOperations`.
+pub fn supported_operations(resource_type: ResourceType) -> &'static [Operation] {
+    use Operation::*;
+    match resource_type {
+        ResourceType::Topic => {
+            &[Read, Write, Create, Describe, Delete, Alter, DescribeConfigs, AlterConfigs, All]
+        }
+        ResourceType::Group => &[Describe, AlterConfigs, DescribeConfigs, Read, Delete, All],
+        ResourceType::Cluster => &[
+            Create,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+            Alter,
+            Describe,
+            All,
+        ],
+        ResourceType::TransactionalId => &[Describe, Write, TwoPhaseCommit, All],
+        ResourceType::DelegationToken => &[Describe, All],
+        ResourceType::User => &[CreateTokens, DescribeTokens, All],
+    }
 }

@@ -168,6 +168,9 @@ pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(
     arguments.topics.retain(|topic| seen.insert(topic.clone()));
     // An age must not move while the partitions are read.
     arguments.until = arguments.until.map(|until| until.time().map_or(until, StartPosition::Time));
+    if arguments.until.is_some_and(|until| until.is_before(arguments.from)) {
+        return Err(CommandError::Usage("--until is before --from".to_owned()));
+    }
     connect::run(consume(&arguments, out))
 }
 

@@ -6,7 +6,6 @@ use highwater_env::{Clock, SystemClock};
 use highwater_types::{PartitionIndex, Timestamp};
 
 use super::ProduceArguments;
-use crate::datetime::check_unit;
 use crate::output::progress::note;
 use crate::output::table::printable;
 use crate::record::Header;
@@ -100,6 +99,14 @@ impl<'a> Parser<'a> {
         }
         let mut object = json::decode(line).map_err(|cause| format!("line {number}: {cause}"))?;
         self.check_timestamp(number, &object)?;
+        if let (Some(given), Some(written)) = (self.arguments.partition, object.partition)
+            && given != written.get()
+            && !object.is_copy
+        {
+            return Err(format!(
+                "line {number} has partition {written}, but --partition is {given}; remove one"
+            ));
+        }
         if self.arguments.repartition || self.arguments.partition.is_some() {
             object.partition = None;
         }
@@ -117,7 +124,7 @@ impl<'a> Parser<'a> {
 
     /// A copy stays exact, even if its original has the mistake.
     fn check_timestamp(&mut self, number: u64, object: &JsonRecord) -> Result<(), String> {
-        let Some(Err(cause)) = object.timestamp.map(|time| check_unit(time, self.now)) else {
+        let Some(Err(cause)) = object.timestamp.map(|time| time.check_unit(self.now)) else {
             return Ok(());
         };
         if !object.is_copy {

@@ -6,10 +6,12 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_types::{PartitionIndex, Timestamp};
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
@@ -51,6 +53,12 @@ pub(crate) struct JsonRecord {
     pub payloads: [Option<String>; 2],
     /// It has an offset, so it has been read from a topic.
     pub is_copy: bool,
+}
+
+/// The members of an object. A `Map` alone would keep the last value of a repeated name.
+enum Fields {
+    Distinct(Map<String, Value>),
+    Repeated(String),
 }
 
 /// How a JSON string represents bytes.
@@ -126,10 +134,13 @@ pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
 /// Returns the fields under the names of [`FIELDS`].
 fn parse_fields(line: &[u8]) -> Result<Map<String, Value>, String> {
     let mut fields = match serde_json::from_slice(line) {
-        Ok(Value::Object(fields)) => fields,
-        Ok(_) => return Err("expected a JSON object; `jq -c '.[]'` splits an array".to_owned()),
+        Ok(Fields::Distinct(fields)) => fields,
+        Ok(Fields::Repeated(name)) => return Err(format!("the field {name:?} occurs twice")),
         Err(_) if str::from_utf8(line).is_err() => {
             return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+        }
+        Err(error) if error.is_data() => {
+            return Err("expected a JSON object; `jq -c '.[]'` splits an array".to_owned());
         }
         Err(error) if error.is_eof() => {
             let advice = "each record must be on one line, as `jq -c .` writes it";
@@ -150,6 +161,35 @@ fn parse_fields(line: &[u8]) -> Result<Map<String, Value>, String> {
     match fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
         Some(unknown) => Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", "))),
         None => Ok(fields),
+    }
+}
+
+impl<'de> Deserialize<'de> for Fields {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(FieldsVisitor)
+    }
+}
+
+struct FieldsVisitor;
+
+impl<'de> Visitor<'de> for FieldsVisitor {
+    type Value = Fields;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Fields, A::Error> {
+        let mut fields = Map::new();
+        let mut repeated = None;
+        while let Some((name, value)) = members.next_entry::<String, Value>()? {
+            if fields.contains_key(&name) {
+                repeated = Some(name);
+            } else {
+                fields.insert(name, value);
+            }
+        }
+        Ok(repeated.map_or(Fields::Distinct(fields), Fields::Repeated))
     }
 }
 

@@ -133,8 +133,14 @@ pub(super) fn run(command: TopicCommand, out: &mut dyn Write) -> Result<(), Comm
 
 async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let name = &arguments.name;
-    let configs = arguments.set.iter().map(|(key, value)| (key.clone(), without_unit(key, value)));
-    let configs: Vec<_> = configs.collect();
+    let mut configs: Vec<(String, String)> = Vec::new();
+    for (key, value) in &arguments.set {
+        let value = without_unit(key, value);
+        if configs.iter().any(|(other_key, other)| other_key == key && *other != value) {
+            return Err(CommandError::Usage(format!("--set gives {key} two values; keep one")));
+        }
+        configs.push((key.clone(), value));
+    }
     let topic = NewTopic {
         name,
         partitions: arguments.partitions,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_env::{Clock, SystemClock};
 use highwater_types::Timestamp;
 
-use crate::datetime::{ago, check_unit, parse_duration, parse_timestamp};
+use crate::datetime::{ago, parse_duration, parse_timestamp};
 
 /// Where to start reading in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +37,15 @@ impl StartPosition {
             Self::Beginning | Self::End | Self::Offset(_) | Self::Last(_) => None,
         }
     }
+
+    /// False if the order depends on the records.
+    pub(crate) fn is_before(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Offset(offset), Self::Offset(other)) => offset < other,
+            (Self::Last(count), Self::Last(other)) => count > other,
+            _ => self.time().zip(other.time()).is_some_and(|(time, other)| time < other),
+        }
+    }
 }
 
 impl FromStr for StartPosition {
@@ -59,7 +68,7 @@ impl FromStr for StartPosition {
         };
         let position = parsed.ok_or(EXPECTED)?;
         if let (Self::Time(time), Some(_)) = (position, text.strip_prefix('@').and_then(number)) {
-            check_unit(time, SystemClock::default().wall())?;
+            time.check_unit(SystemClock::default().wall()).map_err(|error| error.to_string())?;
         }
         Ok(position)
     }

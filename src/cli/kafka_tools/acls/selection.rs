@@ -6,6 +6,7 @@ use std::fmt;
 use highwater_security::acl::{
     Acl, AclFields, InvalidAcl, Operation, PatternType, Permission, Resource, ResourceType,
 };
+use highwater_security::usable::supported_operations;
 
 use crate::kafka_tools::failure::Failure;
 use crate::kafka_tools::flags::Flags;
@@ -141,30 +142,6 @@ fn operations(flags: &Flags, resource_type: ResourceType) -> Result<Vec<Operatio
     match flags.has("operation") {
         true => flags.values("operation").into_iter().map(parse).collect(),
         false => Ok(vec![Operation::All]),
-    }
-}
-
-/// Kafka's `AclEntry.supportedOperations`.
-fn supported_operations(resource_type: ResourceType) -> &'static [Operation] {
-    use Operation::*;
-    match resource_type {
-        ResourceType::Topic => {
-            &[Read, Write, Create, Describe, Delete, Alter, DescribeConfigs, AlterConfigs, All]
-        }
-        ResourceType::Group => &[Describe, AlterConfigs, DescribeConfigs, Read, Delete, All],
-        ResourceType::Cluster => &[
-            Create,
-            ClusterAction,
-            DescribeConfigs,
-            AlterConfigs,
-            IdempotentWrite,
-            Alter,
-            Describe,
-            All,
-        ],
-        ResourceType::TransactionalId => &[Describe, Write, TwoPhaseCommit, All],
-        ResourceType::DelegationToken => &[Describe, All],
-        ResourceType::User => &[CreateTokens, DescribeTokens, All],
     }
 }
 

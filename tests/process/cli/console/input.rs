@@ -29,11 +29,31 @@ fn a_timestamp_in_seconds_is_refused_unless_the_record_is_a_copy() {
 }
 
 #[test]
+fn two_inputs_that_disagree_are_refused() {
+    let console = Console::start(&[]);
+    console.succeed("topic create t --partitions 2", b"");
+    for (words, input, cause) in [
+        ("produce t --json", r#"{"value":"a","value":null}"#, "\"value\" occurs twice"),
+        ("produce t --json -p 0", r#"{"partition":1}"#, "--partition is 0"),
+        ("topic create u --set retention.ms=1d --set retention.ms=2d", "", "two values"),
+        ("consume t --from 40 --until 10", "", "--until is before --from"),
+        ("consume t --from -1 --until -5", "", "--until is before --from"),
+        ("consume t --from 1h --until 2h", "", "--until is before --from"),
+    ] {
+        let output = console.run(words, input.as_bytes());
+        assert!(output.code != Some(0) && output.error.contains(cause), "{}", output.error);
+    }
+    console.succeed("produce t --json -p 0", br#"{"partition":1,"offset":7}"#);
+    assert_eq!(console.records("t", ["partition", "offset"]), json!([[0, 0]]));
+}
+
+#[test]
 fn durations_have_one_syntax() {
     let console = Console::start(&[]);
-    for timeout in ["60", "60s", "60000ms", "1m", "PT1M"] {
+    for timeout in ["60", "60s", "60000ms", "1m", "1min", "0.5min30s", "PT1M"] {
         console.succeed(&format!("topic list --timeout {timeout}"), b"");
     }
+    console.succeed("queue alter q --set share.auto.offset.reset=by_duration:15m", b"");
     console.succeed("txn find-hanging --max-transaction-timeout 15m", b"");
     assert_eq!(console.run("topic list --timeout 0s", b"").code, Some(2));
 }
