@@ -71,6 +71,50 @@ suite("actions on a cluster, behind a login", SECURED_CLUSTER, (test) => {
     await ui.isRefused("Delete", {}, "deleted and created again");
   });
 
+  test("a config is not set on a topic that has taken the name", async (ui, broker) => {
+    ui.expectRefusals(404);
+    await ui.visit("topics/gone/partitions");
+    await ui.main.getByRole("button", { name: /^retention/ }).click();
+    await broker.deleteTopic("gone");
+    await broker.createTopic("gone", 1, { "retention.ms": "-1" });
+    await ui.isRefused("Save", { Value: "1h" }, "deleted and created again");
+    const route = `${await broker.v3()}/topics/gone/configs/retention.ms`;
+    assert.equal((await broker.request("GET", route)).value, "-1");
+  });
+
+  test("offsets that have changed since the preview are not deleted", async (ui, broker) => {
+    await broker.createTopic("moving");
+    await broker.produce("moving", records(9));
+    for (const [owner, button, preview] of /** @type {const} */ ([
+      ["groups/movers", "Delete a topic's offsets", "moving-0"],
+      ["groups/movers", "Delete", "moving-0"],
+      ["queues/haulers", "Delete", "in 1 partition"],
+    ])) {
+      await broker.setOffset(owner, "moving", 1);
+      await ui.visit(owner);
+      await ui.press(button);
+      await ui.sees(preview, ui.dialog);
+      await broker.setOffset(owner, "moving", 2);
+      await ui.isRefused("Delete", {}, "The preview is out of date");
+      assert.equal((await broker.request("GET", `/api/v1/${owner}`)).lag, 7);
+      await ui.press("Cancel", ui.dialog);
+    }
+  });
+
+  test("a quota that has gained a limit is deleted only after a new preview", async (ui, broker) => {
+    const entity = { user: "carol" };
+    await broker.request("PATCH", "/api/v1/quotas", { entity, values: { request_percentage: 50 } });
+    await ui.visit("security/quotas");
+    await ui.press("Delete");
+    await ui.sees("Request time: 50%", ui.dialog);
+    const values = { consumer_byte_rate: 2048 };
+    await broker.request("PATCH", "/api/v1/quotas", { entity, values });
+    await ui.isRefused("Delete", {}, "The preview is out of date");
+    await ui.sees("Fetch: 2 KiB/s", ui.dialog);
+    await ui.submit("Delete");
+    await ui.sees("No quotas");
+  });
+
   test("a tombstone joins its key, or the user chooses the partition", async (ui, broker) => {
     ui.expectRefusals(409);
     await broker.createTopic("users", 3, { "cleanup.policy": "compact" });

@@ -20,6 +20,7 @@ suite("entries", { options: [...OPTIONS, "--topic=shop"] }, (test) => {
     for (const [mistake, reason] of /** @type {const} */ ([
       [{ Principal: "user:al" }, "must start with User:"],
       [{ Principal: "User: al" }, "white space"],
+      [{ Principal: "User:al,User:bo" }, "an ACL has one principal"],
       [{ Host: "localhost" }, "a host name would never match"],
       [{ Name: "shop.*" }, "a wildcard only"],
       [{ Name: "shop " }, "no topic can have this name"],
@@ -32,6 +33,8 @@ suite("entries", { options: [...OPTIONS, "--topic=shop"] }, (test) => {
       const created = broker.cli("acl", "create", "--operation", "read", ...options);
       await assert.rejects(created, new RegExp(reason));
     }
+    const options = ["--principal=User:al", "--group=g", "--operation=read,write"];
+    await assert.rejects(broker.cli("acl", "create", ...options), /has no operation Write/);
     assert.equal((await broker.request("GET", "/api/v1/acls")).total, 0);
   });
 

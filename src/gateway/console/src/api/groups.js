@@ -79,13 +79,25 @@ export function listGroups(query, signal) {
 
 /**
  * @param {string} id
- * @param {Page & { list?: "members" }} page of the partitions, or of the members
+ * @param {Partial<Page> & { list?: "members" }} page of the partitions, or of the members
  * @param {AbortSignal} signal
  * @returns {Promise<Group>}
  */
 export function getGroup(id, page, signal) {
   const rest = queryString({ list: "partitions", ...page, truncate: TRUNCATE.details }).slice(1);
   return request("GET", `/api/v1/groups/-${idQuery(id)}&${rest}`, { signal });
+}
+
+/**
+ * @param {string} id
+ * @param {string | undefined} only the one topic
+ * @param {AbortSignal} signal
+ */
+export async function committedOffsets(id, only, signal) {
+  const { partitions } = await getGroup(id, { search: only }, signal);
+  return partitions
+    .filter((it) => it.committed_offset !== null && (only === undefined || it.topic === only))
+    .map(({ topic, partition, committed_offset }) => ({ topic, partition, committed_offset }));
 }
 
 /** @param {string} id */

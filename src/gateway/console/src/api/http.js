@@ -72,6 +72,8 @@ export function path(literals, ...values) {
  * @property {(text: string) => unknown} [parser]
  */
 
+export const OUT_OF_DATE = "The preview is out of date, so nothing was changed.";
+
 /**
  * Which part of a list the broker returns.
  * @typedef {{ search?: string, filter?: string, sort?: string,
@@ -183,4 +185,21 @@ function lost(error, method, options) {
  */
 function isChange(method, { isDryRun }) {
   return method !== "GET" && !isDryRun;
+}
+
+/**
+ * Reads what a dialog shows. `verify` reads it again, and throws if it has changed.
+ * @template T
+ * @param {(signal: AbortSignal) => Promise<T>} read
+ * @param {AbortSignal} signal
+ */
+export async function snapshot(read, signal) {
+  const shown = await read(signal);
+  return {
+    shown,
+    /** @param {AbortSignal} signal */
+    async verify(signal) {
+      if (stringify(await read(signal)) !== stringify(shown)) throw new Error(OUT_OF_DATE);
+    },
+  };
 }

@@ -7,7 +7,7 @@
 /** @import { StoredRecord } from "./records.js" */
 import { parseKeepingData } from "../lib/json.js";
 import { TRUNCATE } from "./groups.js";
-import { ApiError, hasStatus, messageOf, path, request } from "./http.js";
+import { ApiError, hasStatus, messageOf, OUT_OF_DATE, path, request } from "./http.js";
 import { createTopic, deleteTopic, findTopic } from "./topics.js";
 
 export const DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name";
@@ -62,7 +62,7 @@ export function listQueues(page, signal) {
 
 /**
  * @param {string} group
- * @param {Page & { list?: "members" }} page of the partitions, or of the members
+ * @param {Partial<Page> & { list?: "members" }} page of the partitions, or of the members
  * @param {AbortSignal} signal
  * @returns {Promise<Queue>}
  */
@@ -219,9 +219,7 @@ async function plan(route, options, signal) {
     /** @param {AbortSignal} signal */
     async verify(signal) {
       const now = await run(route, { ...limited, dry_run: true }, signal);
-      if (now.count !== count || now.lost !== lost) {
-        throw new Error("The preview is out of date, so nothing was changed.");
-      }
+      if (now.count !== count || now.lost !== lost) throw new Error(OUT_OF_DATE);
     },
     /** @param {AbortSignal} signal */
     apply: async (signal) => (await run(route, limited, signal)).count,

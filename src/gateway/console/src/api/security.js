@@ -77,7 +77,7 @@ export async function deleteAcl(acl) {
 }
 
 /**
- * @param {Page} query
+ * @param {Partial<Page>} query
  * @param {AbortSignal} signal
  * @returns {Promise<{ total: number, quotas: Quota[] }>}
  */

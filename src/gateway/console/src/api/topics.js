@@ -1,3 +1,4 @@
+/** @import { Configs } from "./broker.js" */
 /** @import { Page } from "./http.js" */
 import { v3, v3Configs } from "./broker.js";
 import { bestMatches, path, request } from "./http.js";
@@ -67,7 +68,7 @@ export async function findTopic(name, signal) {
 
 /**
  * @param {string} name
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  */
 export async function getTopic(name, signal) {
   /** @type {Topic} */
@@ -79,7 +80,7 @@ export async function getTopic(name, signal) {
 /**
  * Returns the topic as it is now. Throws if another has taken the name of the one that was shown.
  * @param {Topic} shown
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  */
 export async function requireSameTopic({ name, id }, signal) {
   const topic = await getTopic(name, signal);
@@ -139,7 +140,17 @@ export async function deleteRecords(name, partitions) {
   throw new Error(`Partition ${failed[0].partition}: ${failed[0].error?.message}${others}`);
 }
 
-/** @param {string} name */
-export function topicConfigs(name) {
-  return v3Configs(path`/topics/${name}`, "DYNAMIC_TOPIC_CONFIG");
+/**
+ * @param {Topic} topic
+ * @returns {Configs}
+ */
+export function topicConfigs(topic) {
+  const configs = v3Configs(path`/topics/${topic.name}`, "DYNAMIC_TOPIC_CONFIG");
+  return {
+    ...configs,
+    async set(name, value) {
+      await requireSameTopic(topic);
+      await configs.set(name, value);
+    },
+  };
 }

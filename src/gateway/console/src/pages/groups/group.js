@@ -2,15 +2,21 @@
 /** @import { Page } from "../../api/http.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { deleteGroup, deleteOffsets, getGroup, groupReset } from "../../api/groups.js";
-import { hasStatus, may } from "../../api/http.js";
+import {
+  committedOffsets,
+  deleteGroup,
+  deleteOffsets,
+  getGroup,
+  groupReset,
+} from "../../api/groups.js";
+import { hasStatus, may, snapshot } from "../../api/http.js";
 import { h } from "../../lib/dom.js";
 import { integer, UNKNOWN } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
-import { confirm } from "../../ui/dialog.js";
-import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
+import { button, code, empty, header, stats, tabs } from "../../ui/parts.js";
+import { openPreviewed } from "../../ui/preview.js";
 import { recordLink } from "../../ui/record.js";
-import { numberColumn, pagedTable } from "../../ui/table.js";
+import { numberColumn, pagedTable, Table } from "../../ui/table.js";
 import { lagChart, partialLagNotice, totalLag } from "./lag.js";
 import {
   memberTable,
@@ -124,12 +130,28 @@ function offsetTable(id, tools, signal) {
 
 /** @param {string} id */
 function remove(id) {
-  confirm({
+  const effect = [
+    "This deletes ",
+    code(id),
+    " and its committed offsets. Stop its consumers first.",
+  ];
+  const form = {
     title: "Delete group",
-    content: ["This deletes ", code(id), " and its committed offsets. Stop its consumers first."],
+    content: h("p", {}, effect),
     submit: "Delete",
-    action: () => deleteGroup(id).then(() => `Deleted ${id}`),
+    danger: true,
     done: () => navigate(href(["groups"])),
+  };
+  openPreviewed(form, async (signal) => {
+    const offsets = await snapshot((signal) => committedOffsets(id, undefined, signal), signal);
+    return {
+      content: offsetPreview(offsets.shown),
+      async action(signal) {
+        await offsets.verify(signal);
+        await deleteGroup(id);
+        return `Deleted ${id}`;
+      },
+    };
   });
 }
 
@@ -139,18 +161,40 @@ function remove(id) {
  * @param {() => unknown} done
  */
 function removeOffsets(id, group, done) {
-  const { control: topic, element } = topicChoice(group);
+  const { control, element } = topicChoice(group);
   const effect = [
     "If the group reads the topic again, it starts at its ",
     code("auto.offset.reset"),
     ".",
   ];
-  confirm({
+  const form = {
     title: "Delete offsets",
-    content: stack(element, h("p", {}, effect)),
+    content: [element, h("p", {}, effect)],
     submit: "Delete",
-    action: () =>
-      deleteOffsets(id, topic.value).then(() => `Deleted the offsets in ${topic.value}`),
+    danger: true,
     done,
+  };
+  openPreviewed(form, async (signal) => {
+    const topic = control.value;
+    const offsets = await snapshot((signal) => committedOffsets(id, topic, signal), signal);
+    /** @param {AbortSignal} signal */
+    const action = async (signal) => {
+      await offsets.verify(signal);
+      await deleteOffsets(id, topic);
+      return `Deleted the offsets in ${topic}`;
+    };
+    return { content: offsetPreview(offsets.shown), action: offsets.shown.length > 0 && action };
   });
+}
+
+/** @param {Awaited<ReturnType<typeof committedOffsets>>} offsets */
+function offsetPreview(offsets) {
+  /** @type {Column<(typeof offsets)[number]>[]} */
+  const columns = [
+    { title: "Partition", cell: partitionKey },
+    numberColumn("Offset", (it) => it.committed_offset),
+  ];
+  const none = h("p", { class: "empty" }, "No committed offsets.");
+  const options = { label: "Preview", columns, key: partitionKey, pageRows: 8, empty: none };
+  return new Table(options).setRows(offsets).element;
 }

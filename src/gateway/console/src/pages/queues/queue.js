@@ -1,7 +1,7 @@
 /** @import { Queue, QueuePartition } from "../../api/queues.js" */
 /** @import { Visit } from "../../lib/location.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { may } from "../../api/http.js";
+import { may, snapshot } from "../../api/http.js";
 import { deleteQueue, getQueue, planPurge, queueConfigs, queueReset } from "../../api/queues.js";
 import { h } from "../../lib/dom.js";
 import { count, integer } from "../../lib/format.js";
@@ -119,12 +119,15 @@ function remove({ group, dead_letter_topic: dlq }) {
         ? await planPurge(group, { dlq, only_redriven: false }, signal)
         : undefined;
     const purged = letters?.count ? letters : undefined;
+    const offsets = await snapshot((signal) => startOffsets(group, signal), signal);
     return {
       content: [
+        h("p", {}, `It has its progress in ${count(offsets.shown.length, "partition")}.`),
         purged && notice("warning", `This deletes ${count(purged.count, "dead letter")} for good.`),
         letters?.isBlocked && notice("info", `Those behind other records in ${dlq} stay.`),
       ],
       async action(signal) {
+        await offsets.verify(signal);
         await purged?.verify(signal);
         await deleteQueue(group);
         await purged?.apply(signal);
@@ -132,4 +135,13 @@ function remove({ group, dead_letter_topic: dlq }) {
       },
     };
   });
+}
+
+/**
+ * @param {string} group
+ * @param {AbortSignal} signal
+ */
+async function startOffsets(group, signal) {
+  const { partitions } = await getQueue(group, {}, signal);
+  return partitions.map((it) => [partitionKey(it), it.start_offset]);
 }

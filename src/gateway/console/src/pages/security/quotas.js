@@ -1,13 +1,15 @@
 /** @import { Quota } from "../../api/security.js" */
 /** @import { Column } from "../../ui/table.js" */
+import { snapshot } from "../../api/http.js";
 import { alterQuota, listQuotas } from "../../api/security.js";
 import { h } from "../../lib/dom.js";
 import { bytesPerSecond, integer, UNKNOWN } from "../../lib/format.js";
 import { configValue, editable, quantityOf } from "../../ui/amounts.js";
-import { confirm, openForm } from "../../ui/dialog.js";
+import { openForm } from "../../ui/dialog.js";
 import { field, input, nameInput, row, select, shownFor } from "../../ui/form.js";
 import { SLOW_INTERVAL_MS } from "../../ui/live.js";
-import { button, empty } from "../../ui/parts.js";
+import { button, empty, muted } from "../../ui/parts.js";
+import { openPreviewed } from "../../ui/preview.js";
 import { actionColumn, numberColumn, pagedTable, textColumn } from "../../ui/table.js";
 
 /** @type {Record<string, string>} */
@@ -68,7 +70,7 @@ export function quotas(signal) {
     ),
     actionColumn((quota) => [
       button("Edit", () => edit(current(quota), refresh)),
-      button("Delete", () => remove(current(quota) ?? quota, refresh)),
+      button("Delete", () => remove(quota, refresh)),
     ]),
   ];
   const { live, element } = pagedTable(signal, listQuotas, SLOW_INTERVAL_MS, {
@@ -164,12 +166,38 @@ function edit(quota, done) {
  * @param {() => unknown} done
  */
 function remove(quota, done) {
-  const values = Object.fromEntries(Object.keys(quota.values).map((key) => [key, null]));
-  confirm({
+  const form = {
     title: "Delete quota",
-    content: `This removes every limit of: ${entityOf(quota)}.`,
+    content: h("p", {}, `This removes every limit of: ${entityOf(quota)}.`),
     submit: "Delete",
-    action: () => alterQuota({ entity: quota.entity, values }).then(() => "Deleted the quota"),
+    danger: true,
     done,
+  };
+  openPreviewed(form, async (signal) => {
+    const { shown, verify } = await snapshot((signal) => currentLimits(quota, signal), signal);
+    const limits = LIMITS.flatMap(({ key, title, format }) => {
+      const value = shown[key] ?? null;
+      return value === null ? [] : h("div", {}, `${title}: ${format(value)}`);
+    });
+    if (limits.length === 0) return { content: muted("It has been deleted already.") };
+    return {
+      content: limits,
+      async action(signal) {
+        await verify(signal);
+        const values = Object.fromEntries(Object.keys(shown).map((key) => [key, null]));
+        await alterQuota({ entity: quota.entity, values });
+        return "Deleted the quota";
+      },
+    };
   });
+}
+
+/**
+ * @param {Quota} quota
+ * @param {AbortSignal} signal
+ */
+async function currentLimits(quota, signal) {
+  const search = Object.values(quota.entity).find(Boolean) ?? undefined;
+  const { quotas } = await listQuotas({ search }, signal);
+  return quotas.find((it) => keyOf(it) === keyOf(quota))?.values ?? {};
 }

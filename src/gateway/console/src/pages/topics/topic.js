@@ -54,10 +54,10 @@ export function topicPage(name, visit) {
   const sizes = live.render(({ partitions, records, size_bytes }) => {
     return `${count(partitions.length, "partition")} · ${count(records, "record")} · ${bytes(size_bytes)}`;
   });
-  const configs = topicConfigs(name);
   const editRetention = () => {
+    if (!live.value) return;
     const config = { name: "retention.ms", value: `${listed.value?.retention_ms}` };
-    editConfig(configs, config, () => navigate(location.hash));
+    editConfig(topicConfigs(live.value), config, () => navigate(location.hash));
   };
   const about = [
     sizes,
@@ -74,7 +74,7 @@ export function topicPage(name, visit) {
         "Configuration",
         () =>
           configTable(
-            { ...configs, isReadOnly: !may(topic, "ALTER_CONFIGS") },
+            { ...topicConfigs(topic), isReadOnly: !may(topic, "ALTER_CONFIGS") },
             signal,
             listed.refresh,
           ),
