@@ -57,6 +57,8 @@ fn a_selection_that_would_not_apply_is_refused() {
         assert!(message.as_str().unwrap().contains(&format!("parameter {parameter:?}")));
     }
     cli(&broker, "topic describe t").unwrap();
+    let reply = delete("/subjects/t-value?version=1");
+    assert!(reply.status == 400 && reply.text().contains("version"), "{}", reply.text());
 }
 
 #[test]

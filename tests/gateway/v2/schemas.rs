@@ -68,6 +68,11 @@ fn schema_errors_have_confluents_codes_and_write_nothing() {
         ),
         ("avro", json!({ "value_schema": "{", "records": [valid] }), (422, 42205)),
         ("avro", json!({ "value_schema_id": 9, "records": [valid] }), (422, 42205)),
+        (
+            "avro",
+            json!({ "value_schema_id": 1, "value_schema": r#""int""#, "records": [valid] }),
+            (422, 422),
+        ),
         ("protobuf", json!({ "value_schema_id": 1, "records": [valid] }), (422, 42205)),
         (
             "avro",

@@ -25,8 +25,10 @@ use crate::store::model::SchemaVersion;
 use crate::store::{Registry, names};
 use crate::{errors, rights};
 
+// `?version=1` must not delete the whole subject.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
 pub(super) struct DeleteQuery {
     /// Remove what has been soft-deleted, so that its ids no longer resolve.
     #[param(value_type = Option<bool>)]

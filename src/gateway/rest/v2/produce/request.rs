@@ -114,12 +114,23 @@ fn parse_as<'a, P: Payload<'a>>(body: &'a str, partition: Option<i32>) -> Result
     for (index, record) in request.records.into_iter().enumerate() {
         record.append_to(&mut records, partition).map_err(|error| in_record(index, &error))?;
     }
-    let schema = |id: Option<i32>, text: Option<String>| {
-        id.map(GivenSchema::Id).or(text.map(GivenSchema::Text))
-    };
-    let key_schema = schema(request.key_schema_id, request.key_schema);
-    let value_schema = schema(request.value_schema_id, request.value_schema);
+    let key_schema = given_schema("key", request.key_schema_id, request.key_schema)?;
+    let value_schema = given_schema("value", request.value_schema_id, request.value_schema)?;
     Ok(Parsed { records, key_schema, value_schema })
+}
+
+fn given_schema(
+    part: &str,
+    id: Option<i32>,
+    text: Option<String>,
+) -> Result<Option<GivenSchema>, ApiError> {
+    match (id, text) {
+        (Some(_), Some(_)) => {
+            Err(ApiError::new(422, format!("give only one of {part}_schema and {part}_schema_id")))
+        }
+        (Some(id), None) => Ok(Some(GivenSchema::Id(id))),
+        (None, text) => Ok(text.map(GivenSchema::Text)),
+    }
 }
 
 pub(super) fn in_record(index: usize, error: &ApiError) -> ApiError {
