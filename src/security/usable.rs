@@ -55,7 +55,8 @@ pub fn check_acl(acl: &Acl) -> Result<(), UnusableEntry> {
     if user.split([',', ';', ' ']).any(|part| part.starts_with("User:")) {
         return Err(UnusableEntry::PrincipalList);
     }
-    let (resource_type, operation) = (acl.pattern.resource_type, acl.operation);
+    let resource_type = acl.pattern.resource_type;
+    let operation = acl.operation;
     // Kafka's list lacks this one, although it permits the deletion of any topic.
     let deletes_topics = (resource_type, operation) == (ResourceType::Cluster, Operation::Delete);
     if !deletes_topics && !supported_operations(resource_type).contains(&operation) {

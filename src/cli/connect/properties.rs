@@ -177,7 +177,7 @@ pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, S
     let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
     let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
     let mut properties = BTreeMap::new();
-    for Property { key, value, line } in entries {
+    for Property { key, value, line, .. } in entries {
         if names_address(&key) && properties.get(&key).is_some_and(|earlier| *earlier != value) {
             return Err(unreadable(format!("line {line}: {key} is set a second time; remove one")));
         }
