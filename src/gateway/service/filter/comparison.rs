@@ -1,5 +1,6 @@
 //! Compares a value of a record with one that the user wrote.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use highwater_gateway_schema::{Decimal, comparable_json, parse_instant};
@@ -10,6 +11,11 @@ use super::labels::{without_label, without_marks};
 
 /// A longer object or array equals nothing, so that it is never parsed into a tree.
 const TREE_BYTES_MAX: usize = 64 * 1024;
+
+/// How much of a large value is copied at a time.
+const WINDOW_BYTES: usize = 64 * 1024;
+
+const EMPTY_STRING: &str = "\"\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operator {
@@ -68,33 +74,39 @@ impl Comparison {
     pub(super) fn accepts(&self, json: &str) -> bool {
         let json = if self.operator == Operator::Identical { json } else { without_label(json) };
         let json = &*without_marks(json);
-        let text =
-            json.starts_with('"').then(|| serde_json::from_str::<String>(json).ok()).flatten();
-        let order = || self.order(json, text.as_deref());
+        self.compare(json, string_in(json).as_deref())
+    }
+
+    /// Plain text is a string, unless both sides are numbers. JSON's notation excludes `007`.
+    pub(super) fn accepts_plain(&self, bytes: &[u8]) -> bool {
+        if self.operator == Operator::Contains {
+            return contains_in_any_case(bytes, &self.text);
+        }
+        let text = str::from_utf8(bytes).map(Cow::Borrowed).unwrap_or_else(|_| {
+            // A repair can triple the size, and only the start decides the comparison.
+            String::from_utf8_lossy(&bytes[..bytes.len().min(self.written.len() + WINDOW_BYTES)])
+        });
+        if self.number.is_some() && is_json_number(&text) && is_json_number(&self.text) {
+            return self.compare(&text, None);
+        }
+        self.compare(EMPTY_STRING, Some(&text))
+    }
+
+    /// `text` is the content of a string, for which `json` only has to be some string.
+    fn compare(&self, json: &str, text: Option<&str>) -> bool {
+        let order = || self.order(json, text);
         match self.operator {
-            Operator::Identical => self.is_identical(json, text.as_deref()),
-            Operator::Equal => self.equals(json, text.as_deref()),
-            Operator::NotEqual => !self.equals(json, text.as_deref()),
+            Operator::Identical => self.is_identical(json, text),
+            Operator::Equal => self.equals(json, text),
+            Operator::NotEqual => !self.equals(json, text),
             Operator::Less => order().is_some_and(Ordering::is_lt),
             Operator::AtMost => order().is_some_and(Ordering::is_le),
             Operator::Greater => order().is_some_and(Ordering::is_gt),
             Operator::AtLeast => order().is_some_and(Ordering::is_ge),
             Operator::Contains => {
-                json != "null"
-                    && text.as_deref().unwrap_or(json).to_lowercase().contains(&self.text)
+                json != "null" && contains_in_any_case(text.unwrap_or(json).as_bytes(), &self.text)
             }
         }
-    }
-
-    /// Plain text is a string, unless both sides are numbers. JSON's notation excludes `007`.
-    pub(super) fn accepts_plain(&self, text: &str) -> bool {
-        let is_number = |side: &str| {
-            Decimal::parse(side).is_some() && serde_json::from_str::<IgnoredAny>(side).is_ok()
-        };
-        if self.number.is_some() && is_number(text) && is_number(&self.text) {
-            return self.accepts(text);
-        }
-        self.accepts(&Value::from(text).to_string())
     }
 
     /// A string equals a number only if it has the same text, because `007` may be a name.
@@ -124,5 +136,44 @@ impl Comparison {
             (None, Some(wanted)) => Some(parse_instant(text?)?.cmp(wanted)),
             (None, None) => Some(text?.cmp(&self.text)),
         }
+    }
+}
+
+/// The content of `json` if that is a string. It is copied only if it has escapes.
+fn string_in(json: &str) -> Option<Cow<'_, str>> {
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    if content.contains('\\') {
+        return serde_json::from_str::<String>(json).ok().map(Cow::Owned);
+    }
+    Some(content.into())
+}
+
+fn is_json_number(text: &str) -> bool {
+    Decimal::parse(text).is_some() && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// `lowercase` is searched in overlapping windows, so that `bytes` is never copied whole.
+fn contains_in_any_case(bytes: &[u8], lowercase: &str) -> bool {
+    // A capital letter has at most three times the bytes of its small one.
+    let overlap = 3 * lowercase.len();
+    (0..=bytes.len()).step_by(WINDOW_BYTES).any(|start| {
+        let window = &bytes[start..bytes.len().min(start + WINDOW_BYTES + overlap)];
+        String::from_utf8_lossy(window).to_lowercase().contains(lowercase)
+    })
+}
+
+#[test]
+fn a_large_value_is_compared_as_a_whole() {
+    let contains = Comparison::new(Operator::Contains, "grüße");
+    for position in WINDOW_BYTES - 8..=WINDOW_BYTES {
+        let bytes = [&vec![0xff; position], "GRÜßE".as_bytes(), &[0xff; WINDOW_BYTES]].concat();
+        assert!(contains.accepts_plain(&bytes), "{position}");
+    }
+    let binary = [b"b".as_slice(), &[0xff; 3 * WINDOW_BYTES]].concat();
+    assert!(!contains.accepts_plain(&binary));
+    for (operator, expected) in
+        [(Operator::Equal, false), (Operator::Greater, true), (Operator::AtMost, false)]
+    {
+        assert_eq!(Comparison::new(operator, "b").accepts_plain(&binary), expected, "{operator:?}");
     }
 }

@@ -58,11 +58,10 @@ impl JsonCondition {
                 && serde_json::from_slice::<IgnoredAny>(bytes).is_ok()
         };
         if self.is_lenient && self.steps.is_empty() && !is_tree() {
-            let text = String::from_utf8_lossy(bytes);
             return self
                 .comparison
                 .as_ref()
-                .is_none_or(|comparison| comparison.accepts_plain(&text));
+                .is_none_or(|comparison| comparison.accepts_plain(bytes));
         }
         self.holds(bytes)
     }

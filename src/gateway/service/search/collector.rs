@@ -20,9 +20,10 @@ pub(super) const WORK_BYTES_MAX: usize = 16 << 20;
 /// What visiting a record costs apart from its content, as a number of bytes.
 const RECORD_WORK_BYTES: usize = 16;
 
-/// Decoding by schema counts as one byte of work for this many nanoseconds. Its time is not
-/// proportional to the size of a record: a few bytes can stand for a long array.
-const DECODE_NANOS_PER_BYTE: u128 = 16;
+/// Decoding by schema and JSON conditions count as one byte of work for this many nanoseconds.
+/// Their time does not follow the size of a record: a few bytes can stand for a long array, and
+/// each condition may look at each element.
+const FILTER_NANOS_PER_BYTE: u128 = 16;
 
 /// Sees records in offset order. It keeps the first matches for the oldest first, and the last ones
 /// for the newest first.
@@ -71,13 +72,13 @@ impl Collector {
     }
 
     fn is_match(&mut self, record: &StoredRecord<'_>) -> io::Result<bool> {
-        if self.filter.decode.is_none() {
+        if self.filter.decode.is_none() && self.filter.json.is_empty() {
             return self.filter.matches(record);
         }
         let start = self.clock.monotonic();
         let is_match = self.filter.matches(record);
         let elapsed = self.clock.monotonic().saturating_sub(start);
-        self.work_bytes += (elapsed.as_nanos() / DECODE_NANOS_PER_BYTE) as usize;
+        self.work_bytes += (elapsed.as_nanos() / FILTER_NANOS_PER_BYTE) as usize;
         is_match
     }
 
