@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::sync::Mutex as AsyncMutex;
 use utoipa::ToSchema;
 
-use crate::admin::groups;
+use crate::admin::groups::{self, GroupListing};
 use crate::queue::describe;
 
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -148,7 +148,8 @@ async fn measure(session: &Session, time_ms: i64) -> Vec<Measured> {
         in_flight,
     };
     let mut measured = Vec::new();
-    for group in groups::list(session).await.unwrap_or_default() {
+    let selected = groups::select(session, None, |group| group.lag.is_some(), with_most_lag).await;
+    for group in selected.unwrap_or_default().groups {
         let total = TotalLag { records: group.lag, is_partial: group.is_lag_partial };
         measured.push(Measured {
             group: group.id,
@@ -162,6 +163,12 @@ async fn measure(session: &Session, time_ms: i64) -> Vec<Measured> {
         measured.push(Measured { topics: queue.topics(), group: queue.group, point });
     }
     measured
+}
+
+fn with_most_lag(mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
+    groups.sort_by_key(|group| Reverse(group.lag));
+    groups.truncate(SAMPLED_MAX);
+    groups
 }
 
 impl State {

@@ -121,6 +121,24 @@ fn a_lag_of_zero_differs_from_an_unknown_one() {
 }
 
 #[test]
+fn a_page_of_thousands_of_groups_is_that_of_the_whole_list() {
+    let (broker, api) = start_with_records();
+    for number in 0..2_500 {
+        commit(&broker, &format!("g{number:04}"), "a", 0, number % 10);
+    }
+    for (query, total, expected) in [
+        ("offset=1500", 2_500, ["g1500", "g1501"]),
+        ("order=desc&offset=1", 2_500, ["g2498", "g2497"]),
+        ("sort=lag&offset=249", 2_500, ["g2499", "g0008"]),
+        ("sort=lag&order=desc&search=g1", 1_000, ["g1000", "g1010"]),
+    ] {
+        let page = api.get(&format!("/api/v1/groups?limit=2&{query}")).ok();
+        assert_eq!(column(&page["groups"], "id"), json!(expected), "{query}");
+        assert_eq!(page["total"], total, "{query}");
+    }
+}
+
+#[test]
 fn a_reset_commits_what_its_dry_run_showed() {
     let (broker, api) = start_with_records();
     for (to, value, expected, warns) in [

@@ -1,6 +1,6 @@
 //! The offsets, sizes and configs of many topics at once, for listings. Nothing here opens a log.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_config::{DescribedConfig, Overrides};
@@ -9,6 +9,7 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::lag::ConsumerPosition;
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
 
 use crate::Lookup;
 use crate::configs::BrokerConfigs;
@@ -42,6 +43,8 @@ pub struct DescribableLogs {
     pub(in crate::session) session: Session,
     /// `None` on a single node, where each log is examined on demand.
     pub(in crate::session) summaries: Option<HashMap<(TopicId, PartitionIndex), LogSummary>>,
+    /// The partitions that hide lag from a group without an offset there.
+    pub(in crate::session) unread: Mutex<HashMap<TopicId, Vec<(PartitionIndex, ConsumerPosition)>>>,
 }
 
 /// Whether the caller needs [`DescribableLogs::size_bytes`].
@@ -74,18 +77,39 @@ impl Session {
 }
 
 impl DescribableLogs {
-    /// Where a consumer group with the `committed` offsets is in each partition of `topic`.
+    /// Where a consumer group is in the partitions of `topic` in which it has committed, and in one
+    /// other that hides lag, if there is any. Only the first call for a topic visits all its logs.
     pub fn positions(
         &self,
         topic: &Topic,
-        committed: impl Fn(PartitionIndex) -> Option<Offset>,
+        committed: &BTreeMap<PartitionIndex, Offset>,
     ) -> Vec<ConsumerPosition> {
+        let existing = committed.iter().filter(|(index, _)| topic.partition(**index).is_some());
+        let mut positions = Vec::from_iter(
+            existing.map(|(index, offset)| self.position(topic, *index, Some(*offset))),
+        );
+        if positions.len() < topic.partitions.len() {
+            let mut unread = self.unread.lock();
+            let unread = unread.entry(topic.id).or_insert_with(|| self.find_unread(topic));
+            let hidden = unread.iter().find(|(index, _)| !committed.contains_key(index));
+            positions.extend(hidden.map(|(_, position)| *position));
+        }
+        positions
+    }
+
+    fn find_unread(&self, topic: &Topic) -> Vec<(PartitionIndex, ConsumerPosition)> {
         let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
-        let position = |index| ConsumerPosition {
-            committed: committed(index),
-            log: self.get(topic, index).offsets(),
-        };
-        indexes.map(position).collect()
+        let positions = indexes.map(|index| (index, self.position(topic, index, None)));
+        positions.filter(|(_, position)| position.hides_lag()).collect()
+    }
+
+    fn position(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        committed: Option<Offset>,
+    ) -> ConsumerPosition {
+        ConsumerPosition { committed, log: self.get(topic, index).offsets() }
     }
 
     /// The total size of a log's segments. As in DescribeLogDirs, it needs `Describe` on the

@@ -35,7 +35,7 @@ impl Session {
                     .iter()
                     .map(|entry| (entry.partition.partition, entry.committed))
                     .collect();
-                let positions = logs.positions(topic, |index| committed.get(&index).copied());
+                let positions = logs.positions(topic, &committed);
                 if positions.iter().any(|position| position.hides_lag()) {
                     scrape.partial_lags.insert((group.group.to_string(), topic.name.clone()));
                 }

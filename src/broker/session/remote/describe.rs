@@ -43,7 +43,11 @@ impl Session {
         let session = self.clone();
         let mut names = Vec::new();
         if !self.routes_to_leaders() {
-            return Box::pin(ready(DescribableLogs { session, summaries: None }));
+            return Box::pin(ready(DescribableLogs {
+                session,
+                summaries: None,
+                unread: Default::default(),
+            }));
         }
         for topic in topics {
             let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
@@ -58,7 +62,11 @@ impl Session {
                 .into_iter()
                 .zip(outcomes)
                 .filter_map(|(at, outcome)| Some((at, outcome.ok()?)));
-            DescribableLogs { session, summaries: Some(known.collect()) }
+            DescribableLogs {
+                session,
+                summaries: Some(known.collect()),
+                unread: Default::default(),
+            }
         })
     }
 

@@ -154,18 +154,20 @@ pub(super) async fn list_group_lags(
     Query(page): Query<Page>,
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
-    let mut groups = groups::list_in(&session, query.topic).await?;
+    let matcher = page.matcher();
+    let is_wanted = move |group: &GroupListing| matcher.matches_with(&group.id, &group.topics);
+    let first = page.with_earlier_pages();
+    let best = move |groups: Vec<GroupListing>| match query.sort.unwrap_or(GroupOrder::Name) {
+        GroupOrder::Name => first.by_name(groups, |group| &group.id),
+        GroupOrder::Lag => first.by_key(groups, |group| group.lag),
+        GroupOrder::Members => first.by_key(groups, |group| Some(group.members)),
+        GroupOrder::State => first.by_key(groups, |group| Some(group.state.clone())),
+        GroupOrder::Type => first.by_key(groups, |group| Some(group.group_type.clone())),
+    };
+    let selected = groups::select(&session, query.topic, is_wanted, best).await?;
     let listed = off_thread(move || {
-        let matcher = page.matcher();
-        groups.retain(|group| matcher.matches_with(&group.id, &group.topics));
-        let total = groups.len();
-        let mut groups = match query.sort.unwrap_or(GroupOrder::Name) {
-            GroupOrder::Name => page.by_name(groups, |group| &group.id),
-            GroupOrder::Lag => page.by_key(groups, |group| group.lag),
-            GroupOrder::Members => page.by_key(groups, |group| Some(group.members)),
-            GroupOrder::State => page.by_key(groups, |group| Some(group.state.clone())),
-            GroupOrder::Type => page.by_key(groups, |group| Some(group.group_type.clone())),
-        };
+        let total = selected.total;
+        let mut groups = page.cut(selected.groups);
         for group in &mut groups {
             group.omitted_topics = truncation.apply(&mut group.topics);
         }

@@ -1,6 +1,6 @@
 //! Listing, describing and deleting groups of the classic, consumer and streams protocols.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
@@ -29,6 +29,9 @@ pub const UNKNOWN_GROUP: u32 = 40405;
 /// How many groups of a list are described at the same time.
 pub(crate) const GROUPS_IN_FLIGHT_MAX: usize = 16;
 
+/// How many groups are collected before the best of them are selected.
+const REDUCTION_GROUPS_MIN: usize = 1024;
+
 /// A group in a list.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct GroupListing {
@@ -50,6 +53,16 @@ pub struct GroupListing {
     /// Present and true if `lag` leaves out partitions that have records but no committed offset.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_lag_partial: bool,
+}
+
+/// The result of [`select`].
+#[derive(Debug, Default)]
+pub struct SelectedGroups {
+    /// The number of wanted groups, including those that were not kept.
+    pub total: usize,
+    pub groups: Vec<GroupListing>,
+    /// How many the last reduction has left.
+    kept: usize,
 }
 
 /// A group and its members.
@@ -92,37 +105,63 @@ pub struct AssignedPartition {
 /// The groups that the caller may describe, sorted by id, without those that only hold the
 /// position of a redrive. Opens no log.
 pub async fn list(session: &Session) -> Result<Vec<GroupListing>, ApiError> {
-    list_in(session, None).await
+    Ok(select(session, None, |_| true, |all| all).await?.groups)
 }
 
-/// Like [`list`]. With a topic, only the offsets in it count, and groups without any are left out.
-pub async fn list_in(
+/// Like [`list`], without holding all groups at once. `best` takes groups that are sorted by id,
+/// and returns those to keep. With a topic, only the offsets in it count, and groups without any
+/// are left out.
+pub async fn select(
     session: &Session,
     topic: Option<String>,
-) -> Result<Vec<GroupListing>, ApiError> {
+    is_wanted: impl Fn(&GroupListing) -> bool + Send + Sync + 'static,
+    best: impl Fn(Vec<GroupListing>) -> Vec<GroupListing> + Send + Sync + 'static,
+) -> Result<SelectedGroups, ApiError> {
     let metadata = session.metadata();
-    let is_wanted =
-        |listed: &&Topic| topic.as_ref().is_none_or(|name| listed.name.as_str() == name);
-    let logs = session.logs_for_describe(metadata.topics().filter(is_wanted), Sizes::Without).await;
+    let is_read = |listed: &&Topic| topic.as_ref().is_none_or(|name| listed.name.as_str() == name);
+    let logs = session.logs_for_describe(metadata.topics().filter(is_read), Sizes::Without).await;
     let logs = Arc::new(logs);
     let all_logs = topic.is_none().then(|| Arc::clone(&logs));
     let is_of_topic = topic.is_some();
-    let visit = move |listed: &mut Vec<GroupListing>, group: ListedGroup| {
-        let is_consumer =
-            group.group_type != "share" && !group.id.starts_with(REDRIVE_GROUP_PREFIX);
-        let listing = is_consumer.then(|| listing(&logs, &metadata, group));
-        listed.extend(listing.filter(|listing| !is_of_topic || !listing.topics.is_empty()));
+    let best = Arc::new(best);
+    let best_so_far = Arc::clone(&best);
+    let visit = move |selected: &mut SelectedGroups, group: ListedGroup| {
+        if group.group_type == "share" || group.id.starts_with(REDRIVE_GROUP_PREFIX) {
+            return;
+        }
+        let listing = listing(&logs, &metadata, group);
+        if (!is_of_topic || !listing.topics.is_empty()) && is_wanted(&listing) {
+            selected.add(listing, &*best_so_far);
+        }
     };
-    let listed = session.fold_groups(ListGroups { has_offsets: true, topic }, Vec::new(), visit);
-    let mut listed = listed.await.map_err(|error| ApiError::new(503, error))?;
+    let request = ListGroups { has_offsets: true, topic };
+    let selected = session.fold_groups(request, SelectedGroups::default(), visit).await;
+    let mut selected = selected.map_err(|error| ApiError::new(503, error))?;
+    let finish = move |_: &Session| {
+        selected.reduce(&*best);
+        selected
+    };
+    let mut selected = blocking(session, finish).await;
     if let Some(logs) = all_logs {
-        mark_topics_without_offsets(session, &logs, &mut listed).await;
+        mark_topics_without_offsets(session, &logs, &mut selected.groups).await;
     }
-    let sort = move |_: &Session| {
-        listed.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-        listed
-    };
-    Ok(blocking(session, sort).await)
+    Ok(selected)
+}
+
+impl SelectedGroups {
+    fn add(&mut self, group: GroupListing, best: &dyn Fn(Vec<GroupListing>) -> Vec<GroupListing>) {
+        self.total += 1;
+        self.groups.push(group);
+        if self.groups.len() >= 2 * self.kept + REDUCTION_GROUPS_MIN {
+            self.reduce(best);
+        }
+    }
+
+    fn reduce(&mut self, best: &dyn Fn(Vec<GroupListing>) -> Vec<GroupListing>) {
+        self.groups.sort_by(|a, b| a.id.cmp(&b.id));
+        self.groups = best(std::mem::take(&mut self.groups));
+        self.kept = self.groups.len();
+    }
 }
 
 fn listing(logs: &DescribableLogs, metadata: &MetadataView, group: ListedGroup) -> GroupListing {
@@ -173,7 +212,7 @@ async fn mark_topics_without_offsets(
         let mut positions = Vec::new();
         for name in names.into_iter().filter(|name| !group.topics.contains(name)) {
             if let Ok(topic) = topics::find(&metadata, name) {
-                positions.extend(logs.positions(topic, |_| None));
+                positions.extend(logs.positions(topic, &BTreeMap::new()));
             }
         }
         group.is_lag_partial = positions.iter().any(|position| position.hides_lag());

@@ -90,7 +90,7 @@ pub(super) fn total_in(
     let mut positions = Vec::new();
     for (name, committed) in offsets {
         let Ok(topic) = topics::find(metadata, name) else { continue };
-        positions.extend(logs.positions(topic, |index| committed.get(&index).copied()));
+        positions.extend(logs.positions(topic, committed));
     }
     TotalLag::of_consumer_group(positions)
 }

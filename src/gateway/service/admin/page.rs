@@ -7,7 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 
 const DEFAULT_LIMIT: usize = 100;
 
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Page {
     /// Only names that contain this text, in any case.
@@ -51,6 +51,12 @@ impl Page {
     /// For a list that is complete unless the caller sets a limit.
     pub fn unlimited_by_default(self) -> Self {
         Self { limit: self.limit.or(Some(usize::MAX)), ..self }
+    }
+
+    /// This page and all before it, for a list that is reduced while it is collected.
+    pub fn with_earlier_pages(&self) -> Self {
+        let limit = self.limit.unwrap_or(DEFAULT_LIMIT).saturating_add(self.offset.unwrap_or(0));
+        Self { offset: None, limit: Some(limit), ..self.clone() }
     }
 
     /// For a response that has a total only if the caller has set a limit.
@@ -106,7 +112,8 @@ impl Page {
         self.cut(entries)
     }
 
-    fn cut<T>(&self, entries: Vec<T>) -> Vec<T> {
+    /// The page of `entries`, which are in its order.
+    pub fn cut<T>(&self, entries: Vec<T>) -> Vec<T> {
         let rest = entries.into_iter().skip(self.offset.unwrap_or(0));
         rest.take(self.limit.unwrap_or(DEFAULT_LIMIT)).collect()
     }
