@@ -158,6 +158,26 @@ tests:
             exp_annotations:
               summary: "/c will be full within 4 hours at the current rate."
 
+  # Only /b is near its floor.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_log_dir_usable_bytes{job="highwater", path="/a"}'
+        values: 1048576
+      - series: 'highwater_log_dir_usable_bytes{job="highwater", path="/b"}'
+        values: 2097152
+      - series: 'highwater_log_dir_largest_topic_bytes{job="highwater", path="/b", topic="logs"}'
+        values: 900
+      - series: 'highwater_log_dir_largest_topic_bytes{job="highwater", path="/b", topic="orders"}'
+        values: 100
+    alert_rule_test:
+      - alertname: HighwaterDiskNearFloor
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: critical, path: /b, topic: logs}
+            exp_annotations:
+              summary: "/b has 2MiB free, and producers are refused at its floor. Its largest topic is logs."
+      - {alertname: HighwaterDiskNearFloor, eval_time: 10m, exp_alerts: []}
+
   # Old rejections, a restart that resets the counter, and a new rejection.
   - interval: 1m
     input_series:

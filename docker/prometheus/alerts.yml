@@ -87,6 +87,18 @@ groups:
         annotations:
           summary: "{{ $labels.path }} will be full within 4 hours at the current rate."
 
+      # The broker lists the largest topics only while the directory is near its floor.
+      - alert: HighwaterDiskNearFloor
+        expr: |
+          highwater_log_dir_usable_bytes{job="highwater"}
+            + on (instance, path) group_left (topic)
+          0 * topk by (instance, path) (1, highwater_log_dir_largest_topic_bytes{job="highwater"})
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.path }} has {{ $value | humanize1024 }}B free, and producers are refused at
+            its floor. Its largest topic is {{ $labels.topic }}.
+
       - alert: HighwaterAppendsRejected
         expr: increase(highwater_appends_without_room_total{job="highwater"}[5m]) > 0
         labels: {severity: critical}

@@ -84,7 +84,10 @@ struct Family {
 #[tokio::test]
 async fn metrics_page_is_complete_and_up_to_date() {
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-    let families = parse(&scrape_active_broker().await);
+    // Only a log directory that is short of space has this sample.
+    let header = "# TYPE highwater_log_dir_largest_topic_bytes gauge\n";
+    let sample = "highwater_log_dir_largest_topic_bytes{path=\"/data\",topic=\"t\"} 0\n";
+    let families = parse(&scrape_active_broker().await.replace(header, &[header, sample].concat()));
     for (name, family) in &families {
         assert!(family.has_samples, "{name} has no sample, so its labels are unknown");
         assert!(SECTIONS.iter().any(|(prefix, ..)| name.starts_with(prefix)), "{name}");

@@ -111,6 +111,7 @@ impl DirectoryListener for DirectoryEventHandler {
             }
             DirectoryEvent::HasStaleEntries => (PURGE_DELAY_MS, Job::PurgeCheckpoints(directory)),
             DirectoryEvent::Active => (IDLE_CHECK_INTERVAL_MS, Job::ReleaseIdleLogs(directory)),
+            DirectoryEvent::SpaceIsShort => (0, Job::ReviewSpace(directory, None)),
         };
         self.scheduler.schedule(delay_ms, job);
     }

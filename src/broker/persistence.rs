@@ -3,11 +3,13 @@
 
 use std::collections::HashMap;
 use std::fmt::Debug;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_env::is_resource_exhausted;
 use highwater_metadata::etcd::Deposed;
+use highwater_storage::space_reserve;
 use tokio::sync::watch;
 
 use crate::log_dir::LogDir;
@@ -101,7 +103,7 @@ impl Persistence for SyncThreads {
     ) -> Vec<Result<(), StoreFailure>> {
         let mut written = HashMap::new();
         let write = |directory: &Arc<LogDir>| {
-            registry.persist_log_start_offsets(directory).map_err(|error| {
+            persist_with_reserve(registry, directory).map_err(|error| {
                 if is_resource_exhausted(&error) {
                     StoreFailure::Exhausted
                 } else {
@@ -114,4 +116,20 @@ impl Persistence for SyncThreads {
             .map(|directory| *written.entry(directory.id()).or_insert_with(|| write(&directory)))
             .collect()
     }
+}
+
+/// On a full disk the checkpoint borrows from the reserve. Its old files then give the space back.
+fn persist_with_reserve(
+    registry: &Arc<PartitionRegistry>,
+    directory: &Arc<LogDir>,
+) -> io::Result<()> {
+    let files = directory.env().files.as_ref();
+    let mut persisted = registry.persist_log_start_offsets(directory);
+    while persisted.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+        && space_reserve::release_block(files, directory.path())
+    {
+        persisted = registry.persist_log_start_offsets(directory);
+    }
+    directory.refill_reserve();
+    persisted
 }

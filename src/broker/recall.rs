@@ -55,8 +55,7 @@ impl<'a> Recall<'a> {
                 .iter()
                 .filter(|partition| Arc::ptr_eq(&partition.directory(), directory));
             let needed = stored.map(|partition| partition.offsets().view.remote_bytes()).sum();
-            let usable =
-                broker.env.files.space(directory.path()).map_or(needed, |space| space.usable_bytes);
+            let usable = directory.room_bytes().unwrap_or(needed);
             if usable < needed {
                 let directory = directory.path().display().to_string();
                 return Err(RecallError::NoSpace { directory, usable, needed });

@@ -13,7 +13,7 @@ use highwater_types::{PartitionIndex, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::log_dir::LogDir;
+use super::log_dir::{LogDir, SpaceReport};
 use super::partition::Partition;
 
 /// A unit of background work that runs once.
@@ -34,6 +34,8 @@ pub enum Job {
     CloseIdleLogs,
     /// Releases the resources of the logs in a directory that have had no recent appends.
     ReleaseIdleLogs(Weak<LogDir>),
+    /// Measures a log directory that is short of space. It has what the last such job found.
+    ReviewSpace(Weak<LogDir>, Option<Box<SpaceReport>>),
     /// Starts the cleaner's backoff for a compacted log that may have become dirty.
     StartCleanerBackoff(Weak<Partition>),
     /// Passes a log to the cleaner.
@@ -54,6 +56,8 @@ pub enum Job {
     ReviewHold(Weak<Partition>),
     /// Applies retention to one partition without waiting for the next pass.
     RetentionOf(Weak<Partition>),
+    /// The same for each partition of a topic, whose retention has been lowered.
+    RetentionOfTopic(TopicId),
     /// Applies retention to all partitions.
     Retention,
     /// Expires idle producers and closes files that reads left open. Runs only if its generation is
@@ -106,6 +110,19 @@ impl Scheduler {
         if first {
             self.new_earliest.notify_one();
         }
+    }
+
+    /// Makes the selected jobs due now.
+    pub fn hasten(&self, is_selected: impl Fn(&Job) -> bool) {
+        let now = self.clock.monotonic();
+        let mut queue = self.queue.lock();
+        let mut entries = std::mem::take(&mut queue.heap).into_vec();
+        for entry in entries.iter_mut().filter(|entry| is_selected(&entry.job)) {
+            entry.due = entry.due.min(now);
+        }
+        queue.heap = entries.into();
+        drop(queue);
+        self.new_earliest.notify_one();
     }
 
     /// Removes and returns the jobs that are due, in order.

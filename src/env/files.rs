@@ -65,6 +65,28 @@ pub struct DiskSpace {
     pub usable_bytes: u64,
 }
 
+impl DiskSpace {
+    /// The default of `highwater.disk.floor.bytes`, for code that has no settings.
+    pub const DEFAULT_FLOOR_BYTES: u64 = 512 << 20;
+
+    /// The free space that users' records must leave on this volume.
+    pub fn floor_bytes(self, configured_bytes: u64) -> u64 {
+        configured_bytes.min(self.total_bytes / 10)
+    }
+
+    /// The free space below which this volume counts as short of space.
+    pub fn low_bytes(self, configured_floor_bytes: u64) -> u64 {
+        configured_floor_bytes.saturating_mul(8).min(self.total_bytes / 5)
+    }
+}
+
+/// The limit of a file that is read whole, such as a checkpoint. It has room for two million
+/// partitions.
+pub const SMALL_FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// The limit of a file that Kafka addresses with 32 bits, such as a segment or an index.
+pub const SEGMENT_FILE_BYTES_MAX: u64 = i32::MAX as u64;
+
 /// The name of the lock file that stands for its whole directory.
 pub const DIRECTORY_LOCK_FILE: &str = ".lock";
 
@@ -152,21 +174,28 @@ pub trait FileSystem: Send + Sync + Debug {
         None
     }
 
-    /// Reads a whole file; `None` if it does not exist.
+    /// Reads a whole file of at most [`SMALL_FILE_BYTES_MAX`]; `None` if it does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
-        match self.open(path, OpenMode::ReadOnly) {
-            Ok(file) => file.read_all().map(Some),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(e),
-        }
+        self.read_up_to(path, SMALL_FILE_BYTES_MAX)
     }
 
-    /// As [`FileSystem::read`], for a file that may be a pipe. More than `bytes_max` is an error.
-    fn read_stream(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
-        match self.stat(path)? {
-            Some(stat) if stat.len_bytes > bytes_max => Err(io::ErrorKind::FileTooLarge.into()),
-            _ => self.read(path),
+    /// As [`FileSystem::read`], with another limit.
+    fn read_up_to(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        let file = match self.open(path, OpenMode::ReadOnly) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let len = file.len()?;
+        if len > bytes_max {
+            let cause = format!("{} has {len} bytes, and the limit is {bytes_max}", path.display());
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, cause));
         }
+        file.read_all().map(Some)
+    }
+
+    /// As [`FileSystem::read_up_to`], for a file that may be a pipe.
+    fn read_stream(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        self.read_up_to(path, bytes_max)
     }
 
     /// Removes a file, and succeeds if it does not exist.

@@ -50,7 +50,7 @@ pub use clock::{
 pub use disk::Disk;
 pub use files::{
     DIRECTORY_LOCK_FILE, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem,
-    LockError, OpenMode, write_atomically,
+    LockError, OpenMode, SEGMENT_FILE_BYTES_MAX, SMALL_FILE_BYTES_MAX, write_atomically,
 };
 pub use inputs::{canonical_host_name, read_regular_file, read_to_end, real_path, resolve_host};
 pub use interrupt::raise_default_interrupt;

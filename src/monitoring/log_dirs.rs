@@ -1,7 +1,6 @@
 //! The space on the volumes of the log directories, their write-ahead journals and their backups.
 
-use highwater_broker::session::Session;
-use highwater_env::DiskSpace;
+use highwater_broker::session::{Session, SpaceReport};
 use highwater_observe::{MetricKind, MetricSink};
 
 /// Blocks on the file system.
@@ -15,22 +14,37 @@ pub(crate) fn expose(out: &mut dyn MetricSink, session: &Session) {
         );
     }
     let volumes = session.log_dir_space();
-    let mut per_directory = |name: &str, help: &str, value: fn(&DiskSpace) -> u64| {
+    let mut per_directory = |name: &str, help: &str, value: fn(&SpaceReport) -> u64| {
         out.family(name, MetricKind::Gauge, help);
-        for (path, space) in &volumes {
-            out.sample(&[("path", &path.to_string_lossy())], value(space));
+        for (path, report) in &volumes {
+            out.sample(&[("path", &path.to_string_lossy())], value(report));
         }
     };
     per_directory(
         "highwater_log_dir_capacity_bytes",
         "Size of the volume of an online log directory.",
-        |space| space.total_bytes,
+        |report| report.space.total_bytes,
     );
     per_directory(
         "highwater_log_dir_usable_bytes",
         "Free space that the broker can use on the volume of an online log directory.",
-        |space| space.usable_bytes,
+        |report| report.space.usable_bytes,
     );
+    per_directory(
+        "highwater_log_dir_floor_bytes",
+        "Free space of an online log directory below which producers are refused.",
+        |report| report.floor_bytes,
+    );
+    out.family(
+        "highwater_log_dir_largest_topic_bytes",
+        MetricKind::Gauge,
+        "Size of each of the three largest topics in a log directory, only while that is short of space.",
+    );
+    for (path, report) in &volumes {
+        for (topic, bytes) in &report.largest_topics {
+            out.sample(&[("path", &path.to_string_lossy()), ("topic", topic)], *bytes);
+        }
+    }
 }
 
 fn journals(out: &mut dyn MetricSink, session: &Session) {

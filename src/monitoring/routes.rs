@@ -107,7 +107,7 @@ async fn healthy(Extension(session): Extension<Session>) -> impl IntoResponse {
 }
 
 /// Readiness: every partition is available and the broker is not shutting down. The body also lists
-/// the health notes, such as state that was rebuilt.
+/// the warnings, such as a lack of space, and the notes, such as state that was rebuilt.
 async fn ready(Extension(session): Extension<Session>) -> impl IntoResponse {
     let (status, mut body) = probe_response(session.health().why_not_ready());
     if let Some(notes) = session.health().notes_summary() {

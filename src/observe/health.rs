@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
@@ -36,6 +37,8 @@ struct State {
     offline: Vec<OfflineDirectory>,
     /// The reason for each offline partition.
     problems: BTreeMap<String, String>,
+    /// Limits that stop work, or soon will.
+    warnings: BTreeMap<String, String>,
     notes: BTreeMap<String, String>,
 }
 
@@ -45,6 +48,7 @@ impl Default for Health {
             phase: Phase::Starting,
             offline: Vec::new(),
             problems: BTreeMap::new(),
+            warnings: BTreeMap::new(),
             notes: BTreeMap::new(),
         }))
     }
@@ -128,6 +132,25 @@ impl Health {
         }
     }
 
+    /// Records that a limit of `subject` stops work, or soon will. The broker stays ready, because
+    /// it still serves the clients that can end the shortage.
+    pub fn warn(&self, subject: String, text: String) {
+        let warnings = &mut self.0.lock().warnings;
+        if warnings.len() < NOTES_MAX || warnings.contains_key(&subject) {
+            warnings.insert(subject, text);
+        }
+    }
+
+    /// Records that the shortage of `subject` has ended.
+    pub fn clear_warning(&self, subject: &str) {
+        self.0.lock().warnings.remove(subject);
+    }
+
+    /// The warnings that are in effect.
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        self.0.lock().warnings.clone().into_iter().collect()
+    }
+
     /// Everything that is offline, with the reason.
     pub fn problems(&self) -> Vec<(String, String)> {
         self.0.lock().problems.clone().into_iter().collect()
@@ -138,10 +161,33 @@ impl Health {
         self.0.lock().notes.clone().into_iter().collect()
     }
 
-    /// The notes as lines for a probe's response; `None` if there are none.
+    /// The warnings and then the notes, as lines for a probe's response; `None` if there are none.
     pub fn notes_summary(&self) -> Option<String> {
-        let notes = &self.0.lock().notes;
-        (!notes.is_empty()).then(|| summarize(notes, ": "))
+        let state = self.0.lock();
+        let kinds = [&state.warnings, &state.notes].into_iter().filter(|kind| !kind.is_empty());
+        let lines = Vec::from_iter(kinds.map(|kind| summarize(kind, ": ")));
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+}
+
+/// A warning that is in effect until it is dropped.
+#[derive(Debug)]
+pub struct Warning {
+    health: Arc<Health>,
+    subject: String,
+}
+
+impl Warning {
+    /// See [`Health::warn`].
+    pub fn new(health: &Arc<Health>, subject: String, text: String) -> Self {
+        health.warn(subject.clone(), text);
+        Self { health: Arc::clone(health), subject }
+    }
+}
+
+impl Drop for Warning {
+    fn drop(&mut self) {
+        self.health.clear_warning(&self.subject);
     }
 }
 

@@ -28,7 +28,7 @@ mod text_encoder;
 pub use api_names::api_name;
 pub use delivery_metrics::DeliveryMetrics;
 pub use gateway_metrics::{GatewayApi, GatewayMetrics, StatusClass};
-pub use health::{Health, OfflineDirectory, Phase};
+pub use health::{Health, OfflineDirectory, Phase, Warning};
 pub use log_interval::LogInterval;
 pub use loggers::{ROOT_LOGGER, logger_levels, set_logger_level};
 pub use logging::start_logging_to;

@@ -1,8 +1,8 @@
-//! `highwater-reserve`: disk space that a log directory sets aside for producer snapshots.
+//! `highwater-reserve`: disk space that a log directory sets aside for deleting records.
 //!
 //! Retention may delete the last records of a log only once a snapshot has the state of their
-//! producers. On a full disk that snapshot takes its space from here. The file's content is
-//! meaningless and is never read, so it has no version. Kafka ignores it.
+//! producers. On a full disk that snapshot takes its space from here, and so does the checkpoint of
+//! DeleteRecords. The file's content is never read, so it has no version. Kafka ignores it.
 
 use std::io;
 use std::path::Path;

@@ -15,6 +15,7 @@ use super::security::{Security, SecurityFiles};
 
 /// The settings that differ from those of an ordinary start.
 const DEFAULTS: &[(&str, &str)] = &[
+    ("highwater.disk.floor.bytes", "0"),
     ("highwater.durability", "os"),
     ("highwater.log.level", "warn"),
     ("group.initial.rebalance.delay.ms", "0"),

@@ -16,6 +16,7 @@ mod cli;
 mod container;
 mod dev;
 mod docs;
+mod full_disk;
 mod harness;
 mod kill;
 mod memory_limit;

@@ -27,6 +27,7 @@ pub mod scheduling;
 pub mod serving;
 pub mod share;
 pub mod simulated_disk;
+pub mod small_volume;
 pub mod sparse_logs;
 pub mod streams_schema;
 pub mod strict_check;

@@ -105,6 +105,9 @@ impl Background {
             Job::ReleaseIdleLogs(directory) => {
                 if_alive(&directory, |directory| self.release_idle_logs(&directory))
             }
+            Job::ReviewSpace(directory, counted) => if_alive(&directory, |directory| {
+                self.review_space(&directory, counted.map(|report| *report));
+            }),
             Job::RemoveDeletedFiles(partition) => {
                 if_alive(&partition, |partition| self.remove_deleted_files(&partition))
             }
@@ -132,6 +135,7 @@ impl Background {
             Job::RetentionOf(partition) => {
                 if_alive(&partition, |partition| self.apply_retention_to(&partition))
             }
+            Job::RetentionOfTopic(topic) => self.apply_retention_to_topic(topic),
             Job::Retention => {
                 self.apply_retention();
                 self.scheduler
@@ -241,6 +245,7 @@ impl Background {
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
     fn release_idle_logs(&self, directory: &Arc<LogDir>) {
         directory.begin_idle_check();
+        directory.check_space();
         if self
             .partitions
             .open_in(directory)
@@ -274,7 +279,7 @@ impl Background {
 
 fn deletes_users_records(job: &Job) -> bool {
     match job {
-        Job::Retention => true,
+        Job::Retention | Job::RetentionOfTopic(_) => true,
         Job::Clean(partition) => {
             partition.upgrade().is_some_and(|log| !is_internal(log.topic().name.as_str()))
         }

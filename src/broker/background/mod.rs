@@ -3,6 +3,7 @@
 //! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer
 //!   expiry.
 //! - `retention` is the job that deletes old segments.
+//! - `space` is the job that watches a log directory which is short of space.
 //! - `journal_checkpoints` frees the space of the write-ahead journals.
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
@@ -17,6 +18,7 @@ pub(super) mod moves;
 mod producer_eviction;
 mod retention;
 pub(super) mod schedules;
+mod space;
 pub(super) mod tiering;
 
 use std::io;

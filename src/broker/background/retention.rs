@@ -7,12 +7,12 @@ use highwater_env::is_resource_exhausted;
 use highwater_log::Deleted;
 use highwater_log::tiering::{LogOwner, ManifestLock, TierError};
 use highwater_observe::{error, info, warn};
-use highwater_types::Offset;
+use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use super::Background;
 use super::tiering::Task;
 use crate::partition::Partition;
-use crate::registry::ClosedPartition;
+use crate::registry::{ClosedPartition, Lookup};
 use crate::scheduler::Job;
 
 impl Background {
@@ -20,11 +20,12 @@ impl Background {
         // This logs a step of the system clock.
         self.partitions.delivery_context.read_clocks();
         self.renew_expired_policies();
-        self.partitions.directories().iter().for_each(|directory| directory.refill_reserve());
+        for directory in self.partitions.directories() {
+            directory.refill_reserve();
+            directory.check_space();
+        }
         // List these first. In the other order, a log that is opened meanwhile is in neither list.
-        let closed = self
-            .partitions
-            .due_for_retention(self.env.files.as_ref(), self.env.clock.expiry_time());
+        let closed = self.partitions.due_for_retention(self.env.clock.expiry_time());
         for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
             self.roll_for_local_retention(&partition);
@@ -34,6 +35,24 @@ impl Background {
         }
         self.apply_retention_to_closed(closed);
         self.open_dirty_logs();
+    }
+
+    pub(super) fn apply_retention_to_topic(&self, topic: TopicId) {
+        let Some(topic) = self.metadata.image().topic_by_id(topic).cloned() else { return };
+        let now = self.env.clock.expiry_time();
+        let mut due = Vec::new();
+        let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
+        for index in self.until_shutdown(indexes) {
+            match self.partitions.find_replica(&topic, index) {
+                Lookup::Open(partition) => self.apply_retention_to(&partition),
+                Lookup::Closed(closed) => {
+                    self.partitions.forget_checks(&closed.name());
+                    due.extend(closed.is_due_for_retention(now).then_some(closed));
+                }
+                Lookup::Unknown => {}
+            }
+        }
+        self.apply_retention_to_closed(due);
     }
 
     fn renew_expired_policies(&self) {
@@ -126,6 +145,9 @@ impl Background {
             return;
         }
         let now = self.env.clock.wall();
+        if partition.directory().is_short_of_space() {
+            partition.lock().log.hasten_removal(now);
+        }
         let mut removal = partition.lock().log.take_removal(now);
         self.partitions.record_deletions(partition);
         match removal.run() {

@@ -150,7 +150,9 @@ fn start_directory(
         scheduler: Arc::clone(scheduler),
         checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
     });
-    let directory = LogDir::start(&args.env, directory, journal, listener, Arc::clone(failures))?;
+    let floor_bytes = args.settings.disk_floor_bytes();
+    let directory =
+        LogDir::start(&args.env, directory, journal, floor_bytes, listener, Arc::clone(failures))?;
     Ok((directory, queues))
 }
 

@@ -15,6 +15,8 @@ pub(crate) enum DirectoryEvent {
     HasStaleEntries,
     /// A log was written or read, so it holds resources that can be released once it is idle.
     Active,
+    /// The free space has come near the floor.
+    SpaceIsShort,
 }
 
 /// Receives the events of a log directory.

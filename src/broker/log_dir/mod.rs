@@ -7,6 +7,7 @@
 //! - `log_starts`: verifies the log start offset checkpoint.
 //! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
+//! - `space`: keeps a floor of free space.
 //! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
 //! - `events`: what a directory reports to its listener.
@@ -17,6 +18,7 @@ mod events;
 mod failures;
 mod log_starts;
 pub(super) mod open_logs;
+mod space;
 mod stale_entries;
 pub(super) mod stalls;
 mod start_mark;
@@ -51,6 +53,8 @@ pub use self::failures::FailedDirectory;
 pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
 use self::open_logs::OpenLogs;
+use self::space::SpaceState;
+pub use self::space::{SpaceLevel, SpaceReport};
 use self::stale_entries::StaleEntries;
 use self::start_mark::StartMark;
 
@@ -100,6 +104,7 @@ pub struct LogDir {
     /// The monotonic time, in milliseconds, until which appends avoid the async threads.
     stalled_until_ms: AtomicU64,
     disk_full: DiskFullState,
+    space: SpaceState,
     /// The deletions of topics whose renames have begun and are not known to be durable.
     unsynced_deletions: AtomicUsize,
 }
@@ -108,7 +113,7 @@ highwater_env::thread_safe! { LogDir {
     env, path, id, last_shutdown, cache_survived, recovery_points, log_start_offsets,
     log_start_checkpoint, log_start_corrections, high_watermarks, cleaner_offsets, stale, manifest, journal, held_logs,
     future_logs, checkpointing, files, listener, offline, failures, changed, active, needs_erasure,
-    stalled_until_ms, disk_full, start_mark, unsynced_deletions, new_logs,
+    stalled_until_ms, disk_full, start_mark, unsynced_deletions, new_logs, space,
 }}
 
 impl LogDir {
@@ -117,6 +122,7 @@ impl LogDir {
         env: &Env,
         directory: LogDirectory,
         journal: &JournalSettings,
+        floor_bytes: u64,
         listener: Arc<dyn DirectoryListener>,
         failures: Arc<DirectoryFailures>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
@@ -168,6 +174,7 @@ impl LogDir {
             active: AtomicBool::new(false),
             stalled_until_ms: AtomicU64::new(0),
             disk_full: DiskFullState::default(),
+            space: SpaceState::new(floor_bytes),
             unsynced_deletions: AtomicUsize::new(0),
         });
         if !directory.needs_recovery() {
@@ -179,7 +186,6 @@ impl LogDir {
             // Rewrite lost checkpoints even if no offset changes.
             directory.mark_changed();
         }
-        directory.refill_reserve();
         Ok(directory)
     }
 
@@ -290,9 +296,9 @@ impl LogDir {
         }
     }
 
-    /// Reports a successful append.
+    /// Reports a successful append. Below the floor it is a coordinator's, and shows no recovery.
     pub fn appended(&self) {
-        if self.disk_full.appended() {
+        if !self.is_below_floor() && self.disk_full.appended() {
             info!(directory = %self.path.display(), "disk space and file descriptors are available again; accepting appends");
         }
     }

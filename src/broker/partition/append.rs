@@ -120,6 +120,9 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         self.check_appendable()?;
+        if matches!(batch.origin, Origin::Client(_)) {
+            self.check_floor(appender.appended_bytes, batch.bytes.len())?;
+        }
         let epoch = self.leader_epoch();
         let active_base = appender.log.active_base_offset();
         let appended = match appender.log.append(batch, epoch, now) {
@@ -149,6 +152,16 @@ impl Partition {
             return Err(AppendError::NoRoom(cause).into());
         }
         Ok(())
+    }
+
+    /// Refuses `bytes` of users' records while the disk is nearly full.
+    #[inline]
+    pub(super) fn check_floor(&self, appended_bytes: u64, bytes: usize) -> Result<(), AppendError> {
+        let directory = self.directory();
+        directory.admit(appended_bytes, bytes).map_err(|cause| {
+            directory.append_rejected(&self.name(), &cause);
+            AppendError::NoRoom(cause)
+        })
     }
 
     /// Publishes what the log has written. `stage` copies it to the journal.

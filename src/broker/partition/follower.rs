@@ -20,6 +20,7 @@ impl Partition {
         log_start: Offset,
         now: Timestamp,
     ) -> Result<(), PartitionAppendError> {
+        self.check_floor(0, batches.len_bytes())?;
         self.wait_for_descriptors();
         if let Some(end) = batches.end_of_gaps(self.view().log_end) {
             self.change_log(|log| log.expect_gaps_below(end))?;

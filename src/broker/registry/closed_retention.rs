@@ -19,32 +19,36 @@ use crate::log_dir::LogDir;
 impl PartitionRegistry {
     /// Returns the logs to open for retention. The others are not checked again until they may be
     /// due. Blocks.
-    pub fn due_for_retention(
-        self: &Arc<Self>,
-        files: &dyn FileSystem,
-        now: Timestamp,
-    ) -> Vec<ClosedPartition> {
-        let mut due = Vec::new();
-        for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
-            for closed in self.unopened(directory) {
-                let name = closed.name();
-                let next = self.next_retention_check.lock().get(&name).copied();
-                if closed.is_missing() || next.is_some_and(|next| now < next) {
-                    continue;
-                }
-                let path = directory.path().join(name.to_string());
-                match next_check(files, &path, &closed.topic.policy().settings) {
-                    Ok(next) if now < next && !has_deleted_records(files, directory, &name) => {
-                        self.next_retention_check.lock().insert(name, next);
-                    }
-                    Ok(_) => due.push(closed),
-                    Err(error) => {
-                        warn!(partition = %name, %error, "failed to check an unopened log for retention; retrying at the next pass");
-                    }
-                }
+    pub fn due_for_retention(self: &Arc<Self>, now: Timestamp) -> Vec<ClosedPartition> {
+        let unopened = self.directories().iter().flat_map(|directory| self.unopened(directory));
+        unopened.filter(|closed| closed.is_due_for_retention(now)).collect()
+    }
+}
+
+impl ClosedPartition {
+    /// Blocks.
+    pub(crate) fn is_due_for_retention(&self, now: Timestamp) -> bool {
+        let name = self.name();
+        let Some(directory) = self.registry.placement.found(&name.topic, name.partition) else {
+            return false;
+        };
+        let next = self.registry.next_retention_check.lock().get(&name).copied();
+        if directory.is_offline() || self.is_missing() || next.is_some_and(|next| now < next) {
+            return false;
+        }
+        let files = directory.env().files.as_ref();
+        let path = directory.path().join(name.to_string());
+        match next_check(files, &path, &self.topic.policy().settings) {
+            Ok(next) if now < next && !has_deleted_records(files, &directory, &name) => {
+                self.registry.next_retention_check.lock().insert(name, next);
+                false
+            }
+            Ok(_) => true,
+            Err(error) => {
+                warn!(partition = %name, %error, "failed to check an unopened log for retention; retrying at the next pass");
+                false
             }
         }
-        due
     }
 }
 

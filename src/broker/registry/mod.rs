@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 
 use highwater_config::{
     BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering,
-    adjust_for_lowered_delay, mirror,
+    TopicSettings, adjust_for_lowered_delay, mirror,
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
@@ -77,7 +77,7 @@ use super::dynamic_config::DynamicConfig;
 use super::internal_topics::{is_internal, topic_settings};
 use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
-use super::scheduler::Scheduler;
+use super::scheduler::{Job, Scheduler};
 use crate::partition::PartitionListener;
 
 /// All partitions of this node.
@@ -458,7 +458,7 @@ impl PartitionRegistry {
     }
 
     /// Makes retention and the cleaner check an unopened log again.
-    fn forget_checks(&self, name: &TopicPartition) {
+    pub(super) fn forget_checks(&self, name: &TopicPartition) {
         self.next_retention_check.lock().remove(name);
         self.checked_for_cleaning.lock().remove(name);
     }
@@ -571,10 +571,22 @@ impl PartitionRegistry {
             || policy.is_read_only != current.is_read_only
             || policy.valid_until != current.valid_until
         {
+            // A promoted topic keeps its records until the next pass, like any other.
+            let is_lowered =
+                !current.is_read_only && retains_less(&policy.settings, &current.settings);
             partitions.set_policy(policy);
             self.topics_changed.notify_waiters();
+            if is_lowered {
+                self.scheduler.schedule(0, Job::RetentionOfTopic(topic.id));
+            }
         }
     }
+}
+
+/// A limit of -1 is none.
+fn retains_less(new: &TopicSettings, old: &TopicSettings) -> bool {
+    new.retention_ms.cast_unsigned() < old.retention_ms.cast_unsigned()
+        || new.retention_bytes.cast_unsigned() < old.retention_bytes.cast_unsigned()
 }
 
 impl Drop for PartitionRegistry {

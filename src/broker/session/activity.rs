@@ -233,7 +233,8 @@ impl Session {
     fn gauges(&self) -> Gauges {
         let memory = self.memory_stats();
         let responses = self.response_memory().used_bytes();
-        let disks = self.log_dir_space().into_iter().filter_map(|(_, space)| {
+        let disks = self.log_dir_space().into_iter().filter_map(|(_, report)| {
+            let space = report.space;
             let used = space.total_bytes.saturating_sub(space.usable_bytes);
             used.saturating_mul(1000).checked_div(space.total_bytes)
         });

@@ -84,6 +84,7 @@ use crate::Broker;
 use crate::activity::ClientConnection;
 use crate::data::produce::Refusals;
 pub use crate::data::produce::SchemaIds;
+pub use crate::log_dir::{SpaceLevel, SpaceReport};
 use crate::router::Reach;
 use crate::share::OwnedSessions;
 

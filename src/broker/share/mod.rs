@@ -38,7 +38,7 @@ use std::time::Duration;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{ByteBudget, BytePermit, Env, Pool, Shutdown};
 use highwater_metadata::MetadataStore;
-use highwater_observe::{LogInterval, Metrics, warn};
+use highwater_observe::{Health, LogInterval, Metrics, warn};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -91,6 +91,7 @@ pub(super) struct ShareDelivery {
     next_search_for_room: Mutex<Duration>,
     memory_warning: LogInterval<60>,
     metrics: Arc<Metrics>,
+    health: Arc<Health>,
     shutdown: Shutdown,
     /// Requested before the broker closes its connections, which is earlier than `shutdown`.
     pub(super) stopping: Shutdown,
@@ -130,6 +131,7 @@ impl ShareDelivery {
             memory: budget.pool(Pool::ShareDelivery),
             next_search_for_room: Mutex::default(),
             memory_warning: LogInterval::new(),
+            health: Arc::clone(&context.health),
             metrics,
             shutdown,
             stopping: Shutdown::default(),

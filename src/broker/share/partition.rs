@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use highwater_coordinator::share_state::{SharePartitionKey, ShareState};
 use highwater_env::BytePermit;
+use highwater_observe::{Warning, warn};
 use highwater_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::acquisition::{Acquisitions, DeliveryCounts, Policy};
+use super::acquisition::{Acquisitions, DeliveryCounts, Policy, UNFINISHED_RANGES_MAX};
 use super::group::Group;
 use super::{SharePartitionError, TopicIdPartition};
 use crate::coordinators::ShareStateError;
@@ -93,6 +94,8 @@ struct Active {
     writes: VecDeque<PendingWrite>,
     /// Keeps retention from the records that wait for a redelivery.
     hold: Option<Hold>,
+    /// Set while the limit on unfinished ranges holds back new records.
+    stall: Option<Warning>,
 }
 
 /// A write that the share coordinator has not confirmed yet.
@@ -201,6 +204,7 @@ impl SharePartition {
             self.write(active);
         }
         let last_write = active.last_write;
+        self.report_stall(active);
         let hold_until = self.update_hold(active, now);
         let deadline = active.records.next_deadline().into_iter().chain(hold_until).min();
         let counts = active.records.take_counts();
@@ -215,6 +219,26 @@ impl SharePartition {
             *self.group.counts.lock() += counts;
         }
         Ok((result, last_write))
+    }
+
+    /// The warning ends somewhat below the limit, because new records replace each finished range.
+    fn report_stall(&self, active: &mut Active) {
+        let ranges = active.records.unfinished_ranges();
+        if ranges < UNFINISHED_RANGES_MAX / 8 * 7 {
+            active.stall = None;
+        } else if ranges >= UNFINISHED_RANGES_MAX && active.stall.is_none() {
+            let delivery = &self.group.delivery;
+            let image = delivery.metadata.image();
+            let Some(topic) = image.topic_by_id(self.id.topic_id) else { return };
+            let queue =
+                format!("queue {} in {}-{}", self.group.name, topic.name, self.id.partition);
+            let cause = format!(
+                "{UNFINISHED_RANGES_MAX} separate ranges of records are unfinished, which is the \
+                 limit; new records wait until some of those are finished"
+            );
+            warn!(queue, cause, "a queue delivers no new records");
+            active.stall = Some(Warning::new(&delivery.health, queue, cause));
+        }
     }
 
     /// Returns when the hold ends at the latest.
@@ -370,8 +394,15 @@ impl SharePartition {
         let writes = VecDeque::new();
         let mut guarded = self.guarded.lock();
         if matches!(guarded.phase, Phase::Loading) {
-            let active =
-                Active { records, state_epoch, last_write, start_write, writes, hold: None };
+            let active = Active {
+                records,
+                state_epoch,
+                last_write,
+                start_write,
+                writes,
+                hold: None,
+                stall: None,
+            };
             guarded.phase = Phase::Active(Box::new(active));
             self.waiters.wake_all();
         }

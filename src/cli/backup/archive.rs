@@ -15,6 +15,7 @@ use zstd::stream::write::Encoder;
 use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
 use super::plan::Contents;
+use super::shared_volume::SharedVolume;
 
 /// An archive that is being written.
 pub(super) struct ArchiveWriter<'a> {
@@ -25,7 +26,13 @@ pub(super) struct ArchiveWriter<'a> {
 impl<'a> ArchiveWriter<'a> {
     /// Opens the file and continues after its first `bytes`, which must end at a member boundary.
     /// The file is readable by its owner only, because it holds SCRAM keys and all records.
-    pub fn open(files: &dyn FileSystem, path: &Path, bytes: u64, level: i32) -> io::Result<Self> {
+    pub fn open(
+        files: &dyn FileSystem,
+        path: &Path,
+        bytes: u64,
+        level: i32,
+        volume: Option<&'a SharedVolume<'a>>,
+    ) -> io::Result<Self> {
         create_private(path)?;
         let file = files.open(path, OpenMode::Existing)?;
         if file.len()? < bytes {
@@ -34,7 +41,7 @@ impl<'a> ArchiveWriter<'a> {
             ));
         }
         file.set_len(bytes)?;
-        Ok(Self::new(Output { sink: Sink::File(file), position: bytes }, level))
+        Ok(Self::new(Output { sink: Sink::File(file, volume), position: bytes }, level))
     }
 
     /// Writes to a pipe.
@@ -152,14 +159,14 @@ struct Output<'a> {
 }
 
 enum Sink<'a> {
-    File(Arc<dyn File>),
+    File(Arc<dyn File>, Option<&'a SharedVolume<'a>>),
     Stream(&'a mut dyn Write),
 }
 
 impl Output<'_> {
     fn sync(&mut self) -> io::Result<()> {
         match &mut self.sink {
-            Sink::File(file) => file.sync(),
+            Sink::File(file, _) => file.sync(),
             Sink::Stream(out) => out.flush(),
         }
     }
@@ -205,7 +212,10 @@ impl Write for FrameWriter<'_> {
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.sink {
-            Sink::File(file) => file.write_all_at(bytes, self.position)?,
+            Sink::File(file, volume) => {
+                volume.map_or(Ok(()), |volume| volume.admit(bytes.len()))?;
+                file.write_all_at(bytes, self.position)?;
+            }
             Sink::Stream(out) => out.write_all(bytes)?,
         }
         self.position += bytes.len() as u64;

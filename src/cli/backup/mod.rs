@@ -23,6 +23,7 @@ mod rewind;
 mod schedule_indexes;
 mod selection;
 mod series;
+mod shared_volume;
 mod snapshot;
 mod stored_log;
 mod tar_reader;
@@ -37,7 +38,7 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_config::ALLOW_UNENFORCED_ACLS;
-use highwater_env::{Env, FileSystem, raise_descriptor_limit};
+use highwater_env::{DiskSpace, Env, FileSystem, raise_descriptor_limit};
 use snapshot::Snapshotter;
 
 use self::archive::ArchiveWriter;
@@ -47,6 +48,7 @@ use self::manifest::Manifest;
 use self::plan::Plan;
 use self::remote::RemoteSegments;
 use self::resume::ProgressFile;
+use self::shared_volume::SharedVolume;
 use super::CommandError;
 use super::broker_arguments::BrokerArguments;
 use super::output::human::format_count;
@@ -122,6 +124,9 @@ pub struct BackupArguments {
     /// Keep running, and take a backup whenever the newest is this old, such as 24h
     #[arg(long, value_name = "DURATION", requires = "keep", value_parser = parse_interval)]
     every: Option<Duration>,
+    /// `highwater.disk.floor.bytes` of the configuration file.
+    #[arg(skip)]
+    floor_bytes: Option<u64>,
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
@@ -164,6 +169,10 @@ enum BackupError {
 impl BackupError {
     fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
         move |source| Self::Io { path: path.to_owned(), source }
+    }
+
+    fn is_lack_of_space(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
     }
 }
 
@@ -246,32 +255,53 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
     if files.stat(archive).map_err(BackupError::at(archive))?.is_some() {
         return Err(BackupError::Refused(format!("{} already exists", archive.display())));
     }
-    let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
-    let remote = RemoteSegments::new(env, &log_dirs)?;
+    let arguments = &arguments.resolve(files)?;
+    let log_dirs = LogDirs::load(files, arguments.data_dir.clone())?;
+    let floor_bytes = arguments.floor_bytes.unwrap_or(DiskSpace::DEFAULT_FLOOR_BYTES);
+    let volume = SharedVolume::find(files, parent_of(archive), &log_dirs.paths, floor_bytes);
+    let written = write_archive(env, arguments, &log_dirs, volume.as_ref());
+    let fills_volume =
+        volume.is_some() && written.as_ref().is_err_and(BackupError::is_lack_of_space);
+    // A series never resumes a backup, because its snapshot would be old.
+    if fills_volume || (written.is_err() && arguments.keep.is_some()) {
+        ProgressFile::remove(files, archive).map_err(BackupError::at(archive))?;
+    }
+    written
+}
+
+fn write_archive(
+    env: &Env,
+    arguments: &BackupArguments,
+    log_dirs: &LogDirs,
+    volume: Option<&SharedVolume<'_>>,
+) -> Result<Manifest, BackupError> {
+    let files = env.files.as_ref();
+    let archive = &arguments.archive;
+    let remote = RemoteSegments::new(env, log_dirs)?;
     if arguments.restart {
         ProgressFile::remove(files, archive).map_err(BackupError::at(archive))?;
     }
     let (plan, resume) =
         match ProgressFile::open(files, archive).map_err(BackupError::at(archive))? {
             Some(mut resume) => {
-                let plan = resume.restore_plan(&log_dirs)?;
+                let plan = resume.restore_plan(log_dirs)?;
                 let done = resume.done.len();
                 let all = plan.sources.len();
                 note(&format!("resuming interrupted backup: {done} of {all} files done"));
                 (plan, resume)
             }
             None => {
-                let plan = plan(env, arguments, &log_dirs)?;
+                let plan = plan(env, arguments, log_dirs)?;
                 let begun = ProgressFile::create(files, archive, &plan)
                     .map_err(BackupError::at(archive))?;
                 (plan, begun)
             }
         };
     let name = &resume::partial_path(archive);
-    let writer = ArchiveWriter::open(files, name, resume.archive_bytes, arguments.level);
+    let writer = ArchiveWriter::open(files, name, resume.archive_bytes, arguments.level, volume);
     let destination =
         Destination { archive: writer.map_err(BackupError::at(name))?, name, resume: Some(resume) };
-    let manifest = copy(files, &log_dirs, &remote, plan, destination)?;
+    let manifest = copy(files, log_dirs, &remote, plan, destination)?;
     finish(files, archive).map_err(BackupError::at(archive))?;
     Ok(manifest)
 }
@@ -282,7 +312,7 @@ fn stream(
     out: &mut dyn Write,
 ) -> Result<Manifest, BackupError> {
     let files = env.files.as_ref();
-    let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
+    let log_dirs = LogDirs::load(files, arguments.resolve(files)?.data_dir)?;
     let remote = RemoteSegments::new(env, &log_dirs)?;
     let plan = plan(env, arguments, &log_dirs)?;
     let archive = ArchiveWriter::stream(out, arguments.level);
@@ -309,19 +339,20 @@ fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Pl
 }
 
 impl BackupArguments {
-    /// The log directories from `--data-dir` or from the configuration file.
-    fn directories(&self, files: &dyn FileSystem) -> Result<Vec<PathBuf>, BackupError> {
-        let Some(config) = &self.config else { return Ok(self.data_dir.clone()) };
+    /// Takes the log directories and their floor from the configuration file, which may be a pipe.
+    fn resolve(&self, files: &dyn FileSystem) -> Result<Self, BackupError> {
+        let Some(config) = &self.config else { return Ok(self.clone()) };
         // A backup serves no clients, so a configured authorizer is not a reason to fail.
         let set = vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())];
         let arguments = BrokerArguments { config: Some(config.clone()), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| BackupError::Refused(e.to_string()))?;
-        let mut directories = loaded.settings.log_dirs;
+        let floor_bytes = Some(loaded.settings.disk_floor_bytes());
+        let mut data_dir = loaded.settings.log_dirs;
         let metadata = loaded.settings.metadata_log_dir;
-        if !directories.contains(&metadata) {
-            directories.push(metadata);
+        if !data_dir.contains(&metadata) {
+            data_dir.push(metadata);
         }
-        Ok(directories)
+        Ok(Self { data_dir, floor_bytes, config: None, ..self.clone() })
     }
 }
 
@@ -333,11 +364,11 @@ fn finish(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
 }
 
 fn sync_parent(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => files.sync_dir(Path::new(".")),
-        Some(parent) => files.sync_dir(parent),
-        None => Ok(()),
-    }
+    files.sync_dir(parent_of(path))
+}
+
+fn parent_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

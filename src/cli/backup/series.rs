@@ -54,7 +54,8 @@ fn add(
 ) -> Result<(), CommandError> {
     let files = env.files.as_ref();
     let directory = &arguments.archive;
-    let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
+    let arguments = &arguments.resolve(files)?;
+    let log_dirs = LogDirs::load(files, arguments.data_dir.clone())?;
     let mut checked = Vec::new();
     for series in [Series::Complete, Series::Incomplete] {
         checked.extend(displaced(env, directory, series, env.clock.wall(), keep)?);

@@ -24,7 +24,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// The variable in which `highwater dev` passes the address of its gateway.
 const URL_VARIABLE: &str = "HIGHWATER_GATEWAY_URL";
 const DEFAULT_PORT: u16 = 8082;
-const RESPONSE_BYTES_MAX: usize = 1 << 30;
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Clone, Debug, Args)]
 #[group(skip)]

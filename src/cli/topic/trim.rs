@@ -17,6 +17,9 @@ use crate::output::table::{Table, printable};
 const POLICY_CAUSES: &str = " (the topic is only compacted, or read-only until `highwater mirror \
     stop`, or one of the records is a pending schedule or waits for its dead letter)";
 
+/// The log start offset moves before it is stored.
+const UNKNOWN_OUTCOME: &str = " (the records may be deleted all the same; repeat the command)";
+
 #[derive(Debug, Args)]
 pub struct TrimArguments {
     /// Topic name
@@ -54,8 +57,11 @@ pub(super) async fn trim(
                 Ok(start) => drop(starts.insert(partition, start)),
                 Err(error) => {
                     starts.remove(&partition);
-                    let is_held = error.code() == Some(ErrorCode::PolicyViolation);
-                    let causes = if is_held { POLICY_CAUSES } else { "" };
+                    let causes = match error.code() {
+                        Some(ErrorCode::PolicyViolation) => POLICY_CAUSES,
+                        Some(ErrorCode::KafkaStorageError) => UNKNOWN_OUTCOME,
+                        _ => "",
+                    };
                     failures.push(printable(&format!("{error}{causes}")).into_owned());
                 }
             }

@@ -209,6 +209,11 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).size("highwater.metrics.client.series.max")
     }
 
+    /// The free space that producers must leave in each log directory.
+    pub fn disk_floor_bytes(&self) -> u64 {
+        Layers::from_statics(&self.statics).number("highwater.disk.floor.bytes").unsigned_abs()
+    }
+
     /// The size of the write-ahead journal of each log directory; 0 for none.
     pub fn journal_bytes(&self) -> u64 {
         if self.etcd().is_some() {

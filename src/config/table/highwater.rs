@@ -28,6 +28,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "In a cluster, how often the controller moves partitions away from brokers whose traffic in that time was 20% above the mean. It changes their replicas, including those assigned by hand. 0 turns that off.";
     "highwater.defaults": String = ("safe", "kafka"), one_of(&["safe", "kafka"]), High, read_only, supported
         => "With 'kafka', every setting whose default differs from Kafka's or Confluent's to prevent a loss or a wrong result has their default, so that a test predicts them. Durability and the verification of batches do not change. highwater.advertised.release implies 'kafka'.";
+    "highwater.disk.floor.bytes": Bytes = "512MiB", at_least(0), Medium, read_only, supported
+        => "The free space on the volume of each log directory below which producers get a retriable error, while commits, transactions and deletions go on. It is capped at a tenth of the volume. With 0, producers may fill the volume.";
     "highwater.durability": String = "fsync", one_of(&["fsync", "interval", "os"]), High, cluster_wide, supported
         => "When an acks=all append is acknowledged. 'fsync': after the data is synced to disk. 'os': after the write to the page cache, as in Kafka. 'interval': like 'os', with a background fsync after highwater.durability.interval.ms or highwater.durability.interval.bytes.";
     "highwater.durability.interval.bytes": Bytes = "64MiB", at_least(1), Medium, cluster_wide, supported

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use highwater_env::{FileSystem, OpenMode};
+use highwater_env::{FileSystem, OpenMode, SEGMENT_FILE_BYTES_MAX};
 use highwater_records::format::offset_index::ENTRY_LEN;
 use highwater_types::Offset;
 
@@ -39,7 +39,10 @@ fn reaches(
     (base, len): (Offset, u64),
     offset: Offset,
 ) -> io::Result<bool> {
-    let index = files.read(&directory.join(file_name(base, FileKind::OffsetIndex)))?;
+    let index = files.read_up_to(
+        &directory.join(file_name(base, FileKind::OffsetIndex)),
+        SEGMENT_FILE_BYTES_MAX,
+    )?;
     let index = index.unwrap_or_default();
     let entries = index.as_chunks::<ENTRY_LEN>().0.iter().map(|entry| u64::from_be_bytes(*entry));
     let below = entries.take_while(|entry| *entry > 0 && base.plus((entry >> 32) as i64) < offset);

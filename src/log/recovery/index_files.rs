@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use highwater_env::FileSystem;
+use highwater_env::{FileSystem, SEGMENT_FILE_BYTES_MAX};
 use highwater_records::format::aborted_index::{self, AbortedEntry};
 use highwater_records::format::offset_index::OffsetIndex;
 use highwater_records::format::time_index::TimeIndex;
@@ -41,6 +41,6 @@ impl IndexFiles<'_> {
     }
 
     fn read(&self, base: Offset, kind: FileKind) -> io::Result<Option<Vec<u8>>> {
-        self.files.read(&self.directory.join(file_name(base, kind)))
+        self.files.read_up_to(&self.directory.join(file_name(base, kind)), SEGMENT_FILE_BYTES_MAX)
     }
 }

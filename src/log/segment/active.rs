@@ -253,7 +253,9 @@ impl ActiveSegment {
         if let Some(log) = &self.log {
             let from = self.preallocated_to.max(self.position);
             // A failure is not retried before the next step.
-            let _ = log.reserve(from, to - from);
+            if self.segment.files.can_spare(to - from) {
+                let _ = log.reserve(from, to - from);
+            }
             self.preallocated_to = to;
         }
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use highwater_env::{File, FileSystem, OpenMode};
+use highwater_env::{DiskSpace, File, FileSystem, OpenMode};
 use highwater_types::{Offset, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -163,6 +163,13 @@ impl SegmentFiles {
 
     pub(crate) fn remote(&self) -> Option<&RemoteFiles> {
         self.remote.as_ref()
+    }
+
+    /// True if the volume is not short of space without `bytes`. Many logs may ask at once.
+    pub(super) fn can_spare(&self, bytes: u64) -> bool {
+        self.file_system.space(&self.path(FileKind::Log)).is_ok_and(|space| {
+            space.usable_bytes >= bytes + space.low_bytes(DiskSpace::DEFAULT_FLOOR_BYTES)
+        })
     }
 
     /// The modification time of the `.log`; `None` if it is missing. Blocks.

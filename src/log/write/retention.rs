@@ -188,6 +188,13 @@ impl Log {
         Removal { files: Arc::clone(&self.env.files), ready, next }
     }
 
+    /// Ends `file.delete.delay.ms` for the files that wait for it.
+    pub fn hasten_removal(&mut self, now: Timestamp) {
+        for pending in &mut self.pending_deletions {
+            pending.due = pending.due.min(now);
+        }
+    }
+
     /// Adds the files that a failed removal has left to the next one.
     pub fn requeue_removal(&mut self, removal: Removal) {
         self.pending_deletions.extend(removal.ready);

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_env::{File, FileSystem, OpenMode};
+use highwater_env::{File, FileSystem, OpenMode, SEGMENT_FILE_BYTES_MAX};
 use highwater_observe::warn;
 use highwater_records::format::leader_epochs::EpochStart;
 use highwater_records::scan::StoredBatch;
@@ -421,5 +421,7 @@ impl LogReader {
 }
 
 fn read(files: &dyn FileSystem, path: &Path) -> Result<Option<Vec<u8>>, LoadError> {
-    files.read(path).map_err(|source| LoadError::Io { path: path.to_owned(), source })
+    files
+        .read_up_to(path, SEGMENT_FILE_BYTES_MAX)
+        .map_err(|source| LoadError::Io { path: path.to_owned(), source })
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_env::{Env, FileSystem, OpenMode};
+use highwater_env::{Env, FileSystem, OpenMode, SEGMENT_FILE_BYTES_MAX};
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId,
@@ -129,7 +129,10 @@ impl LogFiles {
                 FileKind::Segment(base) => found.segments.push(base),
                 FileKind::Snapshot(id) => {
                     let path = directory.join(&entry.name);
-                    let bytes = files.read(&path).map_err(io_error(&path))?.unwrap_or_default();
+                    let bytes = files
+                        .read_up_to(&path, SEGMENT_FILE_BYTES_MAX)
+                        .map_err(io_error(&path))?
+                        .unwrap_or_default();
                     found.snapshots.push((id, last_timestamp(&bytes)));
                 }
                 FileKind::SegmentSidecar(_) | FileKind::Leftover | FileKind::Other => {}
@@ -148,7 +151,10 @@ impl LogFiles {
     ) -> Result<Timestamp, RewindError> {
         for base in self.segments.iter().rev() {
             let path = directory.join(segment(*base));
-            let bytes = files.read(&path).map_err(io_error(&path))?.unwrap_or_default();
+            let bytes = files
+                .read_up_to(&path, SEGMENT_FILE_BYTES_MAX)
+                .map_err(io_error(&path))?
+                .unwrap_or_default();
             let intact = scan(&bytes).take_while(|(_, batch)| batch.verify().is_ok());
             let last = intact.map(|(_, batch)| batch.max_timestamp()).last();
             if let Some(time) = last {

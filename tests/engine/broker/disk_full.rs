@@ -14,7 +14,7 @@ use crate::support::simulated_disk::SimulatedDisk;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
+async fn deleting_all_records_succeeds_and_frees_the_only_segment() {
     let disk = SimulatedDisk::new();
     let node = Node::on_simulated_disk(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
     let run = node.start();
@@ -30,7 +30,7 @@ async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
         let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(5) };
         only(run.broker.data_plane.delete_records(vec![request], LONG_TIMEOUT).finish().await)
     };
-    delete().await.expect_err("the checkpoint cannot be written");
+    assert_eq!(delete().await.unwrap(), Offset::new(5));
     // The clock is stopped, so no retention check runs. One step happens on the sync thread, so
     // poll.
     let freed = async {
@@ -40,7 +40,6 @@ async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
         }
     };
     tokio::time::timeout(TIMEOUT, freed).await.expect("the segment is removed");
-    assert_eq!(delete().await.unwrap(), Offset::new(5));
     run.stop().await;
 }
 

@@ -340,3 +340,20 @@ async fn a_separate_metadata_log_dir_holds_no_partitions() {
     std::fs::write(&identity, other).unwrap();
     assert!(matches!(node.try_start(), Err(OpenDirectoryError::OtherNode { .. })));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_too_large_to_read_is_refused_by_name() {
+    for name in ["recovery-point-offset-checkpoint", "meta.properties"] {
+        let node = Node::new();
+        let run = node.start();
+        run.create("t", 1, &[]);
+        run.send_value("t", "v").await;
+        run.stop().await;
+        let file = std::fs::File::options().write(true).open(node.path().join(name)).unwrap();
+        let len = file.metadata().unwrap().len();
+        file.set_len(2 << 30).unwrap();
+        let error = node.try_open().err().expect("it does not start").to_string();
+        assert!(error.contains(&format!("{name} has 2147483648 bytes")), "{error}");
+        file.set_len(len).unwrap();
+    }
+}

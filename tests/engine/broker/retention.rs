@@ -215,6 +215,27 @@ async fn a_changed_retention_acts_without_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lowered_retention_does_not_wait_for_the_next_check() {
+    let (node, clock) = Node::with_manual_clock();
+    let run = node.start();
+    for (topic, key) in [("age", "retention.ms"), ("size", "retention.bytes")] {
+        run.create(topic, 1, &[]);
+        run.send(topic, 0, Acks::All, &batch(&[(b"old", clock.wall().get() - 1)], None))
+            .await
+            .unwrap();
+        run.configure(topic, &[(key, "0")]);
+        let deleted = async {
+            while offset(&run, topic, OffsetQuery::Earliest).await == 0 {
+                run.broker.background.run_due_jobs();
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), deleted).await.expect(topic);
+    }
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_the_records_of_an_open_transaction() {
     let (mut node, clock) = Node::with_manual_clock();
     node.set(&[("transaction.max.timeout.ms", "2000000000")]);

@@ -336,6 +336,31 @@ fn a_release_can_have_a_delay_of_its_own() {
 }
 
 #[test]
+fn a_queue_that_its_delayed_records_have_stopped_is_named() {
+    let (broker, api) = start_queue(&["job"; 17_000]);
+    let warnings = || api.0.get("/api/v1/overview").ok()["health"]["warnings"].take();
+    loop {
+        let receipts = column(&api.receive(json!({ "max_records": 500 })), "receipt");
+        let receipts = receipts.as_array().unwrap();
+        if receipts.is_empty() {
+            break;
+        }
+        // Every other record is finished, so that each delayed one is a range.
+        let accept = Vec::from_iter(receipts.iter().step_by(2));
+        let release = Vec::from_iter(receipts.iter().skip(1).step_by(2));
+        let verdicts = json!({ "accept": accept, "release": release, "delay_ms": 60_000 });
+        api.post("~/acknowledge", verdicts).ok();
+    }
+    assert!(warnings()[0].as_str().unwrap().starts_with("queue g in t-0: 8192 separate ranges"));
+    broker.advance_clock(Duration::from_secs(60));
+    while warnings() != json!([]) {
+        let records = api.receive(json!({ "max_records": 500 }));
+        assert_ne!(records, json!([]));
+        api.acknowledge("accept", &records).ok();
+    }
+}
+
+#[test]
 fn a_delay_goes_on_after_a_crash_and_does_not_close_the_window() {
     let (broker, api) = start_queue(&["late", "now"]);
     api.configure(json!({ "share.partition.max.record.locks": "100" }));

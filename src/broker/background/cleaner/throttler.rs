@@ -6,15 +6,16 @@
 //! flight finish before it continues.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_env::{Clock, voluntary_switches, yield_now};
-use highwater_log::compaction::{Cancelled, Throttler};
+use highwater_log::compaction::{Cancelled, CleanError, Throttler};
 use highwater_observe::Gauge;
 use parking_lot::Mutex;
 
 use super::CleaningQueue;
+use crate::log_dir::LogDir;
 use crate::log_dir::stalls::BlockingProbe;
 use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
@@ -84,6 +85,33 @@ pub(super) struct RoundThrottler<'p> {
     /// Never contended. The lock exists only because the trait takes `&self`.
     pub(super) slice: Mutex<WorkSlice>,
     pub(super) left: BytesLeft<'p>,
+    pub(super) space: SpaceLimit,
+}
+
+/// Stops a round before its output takes the space that commits need.
+#[derive(Debug)]
+pub(super) struct SpaceLimit {
+    usable_bytes_min: u64,
+    is_reached: AtomicBool,
+}
+
+impl SpaceLimit {
+    /// Compaction frees space, so it may use most of the floor, and half of whatever is left.
+    pub(super) fn of(directory: &Arc<LogDir>) -> Self {
+        let report = directory.check_space();
+        let usable_bytes_min =
+            report.map_or(0, |report| (report.floor_bytes / 4).min(report.space.usable_bytes / 2));
+        Self { usable_bytes_min, is_reached: AtomicBool::new(false) }
+    }
+
+    fn check(&self, directory: &Arc<LogDir>) -> Result<(), Cancelled> {
+        let report = directory.check_space();
+        if report.is_some_and(|report| report.space.usable_bytes < self.usable_bytes_min) {
+            self.is_reached.store(true, Ordering::Relaxed);
+            return Err(Cancelled);
+        }
+        Ok(())
+    }
 }
 
 /// The work that this thread has done since the last check.
@@ -145,6 +173,11 @@ pub(super) fn is_round_cancelled(partition: &Partition) -> bool {
 }
 
 impl RoundThrottler<'_> {
+    /// A round that has been stopped for lack of space is retried.
+    pub(super) fn cause_of(&self, error: CleanError) -> CleanError {
+        if self.space.is_reached.load(Ordering::Relaxed) { CleanError::NoRoom } else { error }
+    }
+
     fn wait_for_rate(&self, io_bytes: u64) -> Result<(), Cancelled> {
         let rate = self.bytes_per_second();
         let mut delay = self.rate_limiter.charge(io_bytes, rate);
@@ -177,6 +210,7 @@ impl Throttler for RoundThrottler<'_> {
         if slice.io_bytes < SLICE_BYTES {
             return Ok(());
         }
+        self.space.check(&self.partition.directory())?;
         let clock = self.rate_limiter.clock.as_ref();
         if let Some(timeout) = slice.sync_wait_max(clock.monotonic(), voluntary_switches()) {
             let directory = self.partition.directory().id();

@@ -19,7 +19,9 @@ use highwater_storage::remote::{StoreError, is_store_error};
 use highwater_types::Offset;
 use parking_lot::Mutex;
 
-use super::throttler::{BytesLeft, RateLimiter, RoundThrottler, WorkSlice, is_round_cancelled};
+use super::throttler::{
+    BytesLeft, RateLimiter, RoundThrottler, SpaceLimit, WorkSlice, is_round_cancelled,
+};
 use super::{CleaningQueue, selection};
 use crate::context::Context;
 use crate::partition::Partition;
@@ -245,11 +247,13 @@ impl Worker {
                 &self.shared.metrics.cleaner_bytes_left,
                 assessment.clean_bytes + 2 * assessment.cleanable_bytes,
             ),
+            space: SpaceLimit::of(&partition.directory()),
         };
         let source = partition.lock().log.cleaning_source();
         let limits = self.shared.limits(&settings);
         let budget = &self.shared.budget;
-        let mut round = Round::begin(source, assessment.range, limits, budget, &throttler)?;
+        let round = Round::begin(source, assessment.range, limits, budget, &throttler);
+        let mut round = round.map_err(|error| throttler.cause_of(error))?;
         self.checkpoint_recovery_point(partition)?;
         round.mark().map_err(CleanError::from_write)?;
         partition.unlist_segments_below(round.end()).map_err(CleanError::from_write)?;
@@ -271,7 +275,9 @@ impl Worker {
             let before = round.stats();
             let next = round.next(throttler);
             self.count_io(before, round.stats());
-            let Some(replacement) = next? else { return Ok(()) };
+            let Some(replacement) = next.map_err(|error| throttler.cause_of(error))? else {
+                return Ok(());
+            };
             match partition.has_tier_manifest() {
                 true => self.replace_remote(partition, &replacement, throttler)?,
                 false => self.replace(partition, &replacement)?,

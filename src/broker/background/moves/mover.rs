@@ -172,7 +172,7 @@ impl Moves {
             let needed = self.open(job)?.offsets().view.size_bytes();
             job.to.open_logs().close_idle();
             // Reuse nothing of the copy, because one of its fsyncs may have failed.
-            if !files.space(job.to.path()).is_ok_and(|space| space.usable_bytes > needed)
+            if job.to.room_bytes().is_none_or(|room| room <= needed)
                 || FutureLog::remove(files, &job.future).is_err()
             {
                 return result;
@@ -185,6 +185,11 @@ impl Moves {
         let partition = self.open(job)?;
         let throttler = MoveThrottler { moves: self, job, partition: &partition };
         throttler.go_on(0).map_err(|_| CopyError::Stopped)?;
+        let view = partition.offsets().view;
+        if job.to.room_bytes().is_some_and(|room| room < view.size_bytes() - view.remote_bytes()) {
+            return Err(CopyError::NoRoom.into());
+        }
+        drop(view);
         // The target's journal may have batches from before the partition left that directory.
         let retired = self.shared.registry.checkpoint_journal(&job.to, CheckpointScope::Everything);
         retired.map_err(CopyError::from_target)?;

@@ -65,8 +65,9 @@ impl Worker {
     fn check_space(&self) -> bool {
         let mut directories = self.registry.directories().iter();
         let is_short = directories.any(|directory| {
-            self.env.files.space(directory.path()).is_ok_and(|space| {
-                space.usable_bytes < self.replay_bytes.min(space.total_bytes / FREE_PARTS)
+            directory.check_space().is_some_and(|report| {
+                let reserve = self.replay_bytes.min(report.space.total_bytes / FREE_PARTS);
+                report.space.usable_bytes < reserve.max(2 * report.floor_bytes)
             })
         });
         if is_short && !self.storage.is_short_of_space() {

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use highwater_env::DiskSpace;
 use highwater_metadata::PartitionState;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_observe::{DeliveryMetrics, GatewayMetrics, Health, Metrics, StoreMetrics};
@@ -19,6 +18,7 @@ use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::{MetadataView, Session, SessionFactory};
 use crate::cluster::LeaderState;
+use crate::log_dir::SpaceReport;
 use crate::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 
 /// Broker-wide values that are computed when they are requested.
@@ -154,15 +154,13 @@ impl Session {
     }
 
     /// The space on the volume of each online log directory. Blocks on the file system.
-    pub fn log_dir_space(&self) -> Vec<(PathBuf, DiskSpace)> {
+    pub fn log_dir_space(&self) -> Vec<(PathBuf, SpaceReport)> {
         let broker = self.broker();
         let online =
             broker.partitions.directories().iter().filter(|directory| !directory.is_offline());
-        let spaces = online.filter_map(|directory| {
-            let space = broker.env.files.space(directory.path()).ok()?;
-            Some((directory.path().to_owned(), space))
-        });
-        spaces.collect()
+        online
+            .filter_map(|directory| Some((directory.path().to_owned(), directory.check_space()?)))
+            .collect()
     }
 
     /// The snapshot time of the newest complete archive in `highwater.backup.dir`: `None` without

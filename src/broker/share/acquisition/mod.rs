@@ -39,7 +39,7 @@ pub use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement, 
 pub use self::acquire::AcquireMode;
 pub(crate) use self::acquire::AcquiredRange;
 pub(super) use self::acquire::{Acquired, Claim};
-pub(super) use self::policy::Policy;
+pub(super) use self::policy::{Policy, UNFINISHED_RANGES_MAX};
 use self::ranges::{Ranges, State, Status};
 use crate::dead_letters::Undeliverable;
 
@@ -108,6 +108,10 @@ pub struct RecordStates {
 }
 
 impl Acquisitions {
+    pub(super) fn unfinished_ranges(&self) -> i64 {
+        self.ranges.totals().unfinished_ranges
+    }
+
     /// Returns when the next lock or back-off ends.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.ranges.deadlines().next().map(|(deadline, ..)| deadline)

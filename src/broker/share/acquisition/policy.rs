@@ -7,7 +7,7 @@ use highwater_env::Random;
 
 /// No new record is handed out while this many separate ranges are unfinished. It bounds the state
 /// when records wait in back-off, where the window does not.
-const UNFINISHED_RANGES_MAX: i64 = 8_192;
+pub(in crate::share) const UNFINISHED_RANGES_MAX: i64 = 8_192;
 
 /// The settings that apply to one change. They may differ from one change to the next.
 #[derive(Clone, Debug)]

@@ -52,6 +52,8 @@ struct BrokerHealth {
     status: &'static str,
     /// The log directories and partitions that are offline.
     problems: Vec<String>,
+    /// Limits that stop work or soon will, such as the free space of a log directory.
+    warnings: Vec<String>,
     /// Events that need no action, such as a rebuilt index.
     notes: Vec<String>,
 }
@@ -195,7 +197,8 @@ impl BrokerHealth {
             Phase::Ready => "degraded",
             Phase::Stopping => "stopping",
         };
-        Self { status, problems, notes: lines(health.notes(), ": ") }
+        let warnings = lines(health.warnings(), ": ");
+        Self { status, problems, warnings, notes: lines(health.notes(), ": ") }
     }
 }
 
@@ -211,10 +214,10 @@ impl BrokerStatistics {
         let metrics = session.metrics();
         let stats = session.broker_stats();
         let process = env::process_usage();
-        let disks = session.log_dir_space().into_iter().map(|(path, space)| DiskUsage {
+        let disks = session.log_dir_space().into_iter().map(|(path, report)| DiskUsage {
             path: path.display().to_string(),
-            total_bytes: space.total_bytes,
-            available_bytes: space.usable_bytes,
+            total_bytes: report.space.total_bytes,
+            available_bytes: report.space.usable_bytes,
         });
         let MemoryStats { limit, tail_cache, coordinators, requests } = session.memory_stats();
         let request_bytes = requests + session.response_memory().used_bytes();

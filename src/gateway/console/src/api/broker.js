@@ -14,7 +14,7 @@ import { path, request } from "./http.js";
  * @property {boolean} acls_enabled
  * @property {number} topics
  * @property {number} partitions
- * @property {{ status: string, problems: string[], notes: string[] }} health
+ * @property {{ status: string, problems: string[], warnings: string[], notes: string[] }} health
  * @property {Stats | null} stats needs Describe on the cluster
  */
 

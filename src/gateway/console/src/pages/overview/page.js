@@ -42,6 +42,7 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
       "Offline partitions": integer(counters?.offline_partitions),
     }),
     health.problems.map((text) => notice("danger", text)),
+    health.warnings.map((text) => notice("danger", text)),
     health.notes.map((text) => notice("warning", text)),
     topics === 0 && counters && notice("info", start),
   ];
