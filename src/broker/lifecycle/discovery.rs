@@ -153,6 +153,8 @@ fn start_directory(
     let floor_bytes = args.settings.disk_floor_bytes();
     let directory =
         LogDir::start(&args.env, directory, journal, floor_bytes, listener, Arc::clone(failures))?;
+    directory.refill_reserve();
+    directory.check_space();
     Ok((directory, queues))
 }
 

@@ -9,8 +9,7 @@ use crate::client::{Client, column};
 #[test]
 fn acls_are_created_searched_and_deleted() {
     let (broker, admin, _) = start_secured();
-    let created =
-        admin.post("~/acls", acl("User:a&b", "DESCRIBE_CONFIGS", "TRANSACTIONAL_ID", "x y"));
+    let created = admin.post("~/acls", acl("User:a&b", "DESCRIBE_CONFIGS", "GROUP", "x y"));
     assert_eq!(created.status, 201);
     let found = admin.follow(&json!({ "related": created.header("location") }));
     assert_eq!(column(&found["data"], "principal"), json!(["User:a&b"]));
@@ -19,7 +18,7 @@ fn acls_are_created_searched_and_deleted() {
     let any =
         any.with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None);
     let stored = kafka(&broker).call(2, &any.with_operation(1).with_permission_type(1)).unwrap();
-    assert_eq!((stored.resources[0].resource_type, stored.resources[0].acls[0].operation), (5, 10));
+    assert_eq!((stored.resources[0].resource_type, stored.resources[0].acls[0].operation), (3, 10));
 
     let mut prefixed = acl("User:c", "READ", "TOPIC", "ord");
     prefixed["pattern_type"] = json!("PREFIXED");
@@ -48,6 +47,7 @@ fn a_batch_with_an_invalid_acl_creates_none() {
     for (invalid, code) in [
         (acl("User:a", "READ", "CLUSTER", "other"), 40002),
         (acl("a", "READ", "TOPIC", "t"), 40002),
+        (acl("User:a", "DESCRIBE_CONFIGS", "TRANSACTIONAL_ID", "t"), 40002),
         (acl("User:a", "READ", "TOPIC", &"t".repeat(40_000)), 40002),
         (acl("User:a", "ANY", "TOPIC", "t"), 400),
     ] {

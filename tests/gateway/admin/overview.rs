@@ -21,7 +21,10 @@ fn the_counters_follow_the_traffic() {
     assert_eq!(growth("/stats/records_in"), 3);
     assert!(growth("/uptime_ms") >= 10_000);
     assert_eq!(after["version"], env!("CARGO_PKG_VERSION"));
-    assert_eq!(after["health"], json!({ "status": "ready", "problems": [], "notes": [] }));
+    assert_eq!(
+        after["health"],
+        json!({ "status": "ready", "problems": [], "warnings": [], "notes": [] })
+    );
     assert_eq!(
         (&after["principal"], &after["acls_enabled"]),
         (&json!("User:ANONYMOUS"), &json!(false))

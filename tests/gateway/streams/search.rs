@@ -85,7 +85,7 @@ fn a_timestamp_in_another_unit_is_refused() {
         (1_777_622_400_000_000, "not microseconds"),
         (1_777_622_400_000_000_000, "not nanoseconds"),
     ] {
-        let reset = json!({ "to": "timestamp", "value": time, "topics": [{ "topic": "t" }] });
+        let reset = json!({ "to": "timestamp", "value": time, "topics": [{ "topic": "t" }], "dry_run": true });
         for (reply, status) in [
             (client.produce("t", json!([{ "timestamp": time }])), 422),
             (client.get(&format!("/api/v1/topics/t/search?from={time}")), 422),
