@@ -44,7 +44,7 @@ async fn acls_are_created_listed_explained_and_deleted() {
         ("create --principal User:a --operation read", "required"),
         ("explain --principal User:a --operation read", "required"),
         ("create --principal alice --operation read --cluster", "User:alice"),
-        ("create --principal User:a --operation read --cluster --host web", "never match"),
+        ("create --principal User:a --operation alter --cluster --host web", "never match"),
     ] {
         assert!(run(&broker, words).await.unwrap_err().contains(error), "{words}");
     }

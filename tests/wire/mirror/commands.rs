@@ -255,9 +255,9 @@ fn a_stop_lasts_without_any_promoted_topic_until_the_next_start() {
 fn what_has_no_effect_in_the_file_is_named() {
     let source = Node::with_topic();
     source.run("topic create pii1");
-    let lines = "topics.exclude=pii\\d,t\ngroups.exclude=typo\nlinger.ms=5";
+    let lines = "topics.exclude=pii,t\ngroups.exclude=typo\nlinger.ms=5";
     let mirror = Node::mirror_of(source.bootstrap_servers(), lines, &[]);
-    let causes = ["matches piid in topics.exclude", "matches typo in groups.exclude", "linger.ms"];
+    let causes = ["matches pii in topics.exclude", "matches typo in groups.exclude", "linger.ms"];
     let has_all = |text: &String| causes.iter().all(|cause| text.contains(cause));
     let notes = wait_for(|| mirror.describe()["notes"].to_string(), has_all);
     assert!(!notes.contains(" t in "), "{notes}");
