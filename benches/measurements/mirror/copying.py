@@ -9,13 +9,19 @@ from functools import partial
 from comparison.others import TICKS, process_ticks
 from confluent_kafka import Consumer, TopicPartition  # type: ignore[import-not-found]
 from harness import wire
-from harness.expect import TIMEOUT_SECONDS, expect, wait_until
+from harness.expect import TIMEOUT_SECONDS, Failed, expect, wait_until
 
 from ..cluster.clients import PARTITIONS, RECORD_BYTES, Latency, Rdkafka
 
 BACKLOG = "backlog"
 UNMEASURED_SHARE = 0.25
 """Of the backlog, and of the time under load."""
+STALL_SECONDS = 120
+"""Longer than a response of 12 MiB takes over the slowest link."""
+
+
+class Stalled(Failed):
+    """The copier has stored no record for STALL_SECONDS."""
 
 
 def catch_up(address: str, pids: list[int], topic: str, records: int) -> tuple[float, float]:
@@ -47,7 +53,10 @@ def await_records(
             copied = sum(wire.list_offsets(address, partitions, wire.LATEST).values())
         return copied >= count
 
-    wait_until(f"{address} has {count:.0f} records", has_reached, lambda: copied, interval=interval)
+    what = f"{address} has {count:.0f} records"
+    wait_until(
+        what, has_reached, lambda: copied, seconds=STALL_SECONDS, interval=interval, error=Stalled
+    )
     return copied
 
 

@@ -45,7 +45,7 @@ from suites.tiering.command import run_in_work_directory
 
 from ..cluster.clients import PARTITIONS, RECORD_BYTES
 from ..share import ProductionKafka
-from .copying import BACKLOG, await_records, catch_up, measure_lag
+from .copying import BACKLOG, STALL_SECONDS, Stalled, await_records, catch_up, measure_lag
 from .link import Link
 
 TOPIC_PARTITIONS = 100
@@ -149,9 +149,13 @@ def distance(servers: ExitStack, work: Path, size: Size) -> list[Row]:
             progress(f"{name} at {megabits} Mbit/s")
             with ExitStack() as stack:
                 address, pids = COPIERS[name](stack, work / f"{name}-{topic}", link.address, topic)
-                rate, _ = catch_up(address, pids, topic, records)
-            share = rate * 1e6 / link.bytes_per_second
-            rows.append((name, f"{megabits} Mbit/s", "share of the link", f"{share:.0%}"))
+                try:
+                    rate, _ = catch_up(address, pids, topic, records)
+                    share = f"{rate * 1e6 / link.bytes_per_second:.0%}"
+                except Stalled:
+                    share = f"no record for {STALL_SECONDS} s"
+            progress(share)
+            rows.append((name, f"{megabits} Mbit/s", "share of the link", share))
     return [*rows, *distant_cutover(work, source, link, size)]
 
 
