@@ -21,7 +21,8 @@ use highwater_storage::journal::held::{self, HeldLogs};
 use highwater_storage::journal::{
     ExistenceMark, JournalDamage, JournalFiles, JournalReader, guard,
 };
-use highwater_storage::manifest::Manifest;
+use highwater_storage::manifest::{Entries, Manifest};
+use highwater_storage::new_logs;
 use highwater_storage::{boot_mark, quarantine};
 use highwater_types::{TopicId, TopicPartition};
 
@@ -142,7 +143,19 @@ impl StoredJournal<'_> {
             let Self { directory, history, .. } = *self;
             let is_cached =
                 source.kind == SourceKind::LastRun && boot_mark::is_current(files, directory);
-            let pass = Pass { files, directory, moved, manifest, history, is_cached, reader, only };
+            let cached_new_logs =
+                if is_cached { new_logs::read(self.files, directory)? } else { Entries::new() };
+            let pass = Pass {
+                files,
+                directory,
+                moved,
+                manifest,
+                history,
+                is_cached,
+                cached_new_logs,
+                reader,
+                only,
+            };
             visit(&source, pass, is_stale)?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use highwater_env::{
 };
 use highwater_storage::journal::held::HeldLogs;
 use highwater_storage::journal::{BatchLocation, JournalDamage, JournalReader, JournaledBatch};
-use highwater_storage::manifest::Manifest;
+use highwater_storage::manifest::{Entries, Manifest};
 use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::DirectoryHistory;
@@ -64,6 +64,9 @@ pub(super) struct Pass<'a> {
     pub(super) history: &'a dyn DirectoryHistory,
     /// The page cache has survived, so no crash explains a missing file.
     pub(super) is_cached: bool,
+    /// The new logs that the page cache has kept a record of. A volume can lose that record, and
+    /// their directories, while the machine keeps running.
+    pub(super) cached_new_logs: Entries,
     pub(super) reader: JournalReader,
     /// If set, the batches of other logs are skipped.
     pub(super) only: Option<&'a HeldLogs>,
@@ -157,7 +160,8 @@ impl Pass<'_> {
         }
         let directory = self.directory_of(segment);
         let log = NewLog { files: self.files, directory: &directory, topic: segment.topic_id };
-        let is_lost = !self.is_cached && log.is_incomplete()?;
+        let was_kept = self.cached_new_logs.get(&segment.partition) == Some(&segment.topic_id);
+        let is_lost = !was_kept && log.is_incomplete()?;
         if mode == Mode::Compare {
             let all = Difference { lacking: batches.len() as u64, ..Difference::default() };
             return Ok(is_lost.then_some(Found::Segment(all)));

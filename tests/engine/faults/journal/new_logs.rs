@@ -108,6 +108,22 @@ async fn a_directory_that_is_removed_without_a_power_failure_stays_offline() {
     }
 }
 
+/// As a snapshot does that is mounted on the same host.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_loses_a_new_log_without_a_reboot_gets_it_back_from_the_journal() {
+    let node = Node::new();
+    node.faults.has_boot_id.store(true, Ordering::SeqCst);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "kept").await;
+    run.crash().await;
+    std::fs::remove_dir_all(node.path().join("t-0")).unwrap();
+    std::fs::write(node.path().join("highwater-new-logs"), "").unwrap();
+    let run = node.start();
+    assert_eq!(values(&run, "t", 0).await, ["kept"]);
+    run.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_directory_stays_offline_while_the_manifest_lists_its_predecessor() {
     let (mut node, disk, clock) = simulated(&[]);
