@@ -38,6 +38,8 @@ DOCKER = ROOT / "docker"
 DASHBOARD = DOCKER / "grafana/dashboards/highwater.json"
 GRID_COLUMNS = 24
 TIMEOUT_SECONDS = 90
+# Only a broker that is short of disk space has this metric; tests/process/full_disk.rs starts one.
+SHORTAGE_METRIC = "highwater_log_dir_largest_topic_bytes"
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
 MATCHED_LABEL = re.compile(r'(\w+)(?:=|!=|=~|!~)"')
 COMPARISON = re.compile(r" (==|!=|<=?|>=?) ")
@@ -99,6 +101,7 @@ def main() -> None:
         register_schema(gateway)
         wait_until_empty("all rules are evaluated", prometheus.not_ready)
         queries = sorted({*dashboard_queries(target), *rule_queries(prometheus.rules())})
+        queries = [query for query in queries if SHORTAGE_METRIC not in query]
 
         def queries_without_data() -> list[str]:
             apply_load(address)
