@@ -188,14 +188,23 @@ impl State {
         topic: &str,
         id: i32,
     ) -> Option<&SchemaVersion> {
-        self.contexts.iter().find_map(|(context, ids)| {
-            let prefix = format!("{context}{topic}-");
-            let users = ids.users(id, prefix.as_str().into());
-            let mut users = users.take_while(|(subject, _)| subject.starts_with(&prefix));
-            let (subject, version) =
-                users.find(|(subject, _)| names::is_of_record_in(topic, subject))?;
-            self.version(subject, version)
-        })
+        let prefix = format!("{topic}-");
+        let users = self.ids(DEFAULT_CONTEXT).users(id, prefix.as_str().into());
+        let mut users = users.take_while(|(subject, _)| subject.starts_with(&prefix));
+        if let Some((subject, version)) =
+            users.find(|(subject, _)| names::is_of_record_in(topic, subject))
+        {
+            return self.version(subject, version);
+        }
+        // By name, so that the cost does not follow the number of contexts.
+        let following = self.in_contexts.range::<str, _>((Included(prefix.as_str()), Unbounded));
+        following
+            .take_while(|(name, _)| name.starts_with(&prefix))
+            .filter(|(name, _)| names::is_of_record_in(topic, name))
+            .filter_map(|(_, subjects)| {
+                subjects.iter().find_map(|subject| self.version_with_id(subject, id))
+            })
+            .min_by_key(|found| names::split(&found.subject))
     }
 
     /// The versions that refer to `target`, including soft-deleted ones, by context and id.
