@@ -133,7 +133,7 @@ pub use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{ResponseMemory, ResponsePermit};
 pub use self::router::Reach;
 use self::share::ShareDelivery;
-pub use self::step::{BoxFuture, Step, off_thread};
+pub use self::step::{BoxFuture, Step, off_thread, poll_off_thread};
 use self::sync::SyncThreads;
 
 /// Maximum number of admin requests in progress. Each may hold a response of many megabytes, and

@@ -3,8 +3,11 @@
 use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
 use highwater_env as env;
+use tokio::sync::Notify;
 
 /// The boxed future of a broker operation.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -72,6 +75,34 @@ async fn run_erased(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> Bo
         // The runtime is shutting down and will drop the caller.
         Err(failed) if failed.is_cancelled() => std::future::pending().await,
         Err(failed) => std::panic::resume_unwind(failed.into_panic()),
+    }
+}
+
+/// Runs `future` to completion, polling it only on the blocking pool. No thread is held between
+/// polls.
+pub async fn poll_off_thread<T: Send + 'static>(mut future: BoxFuture<T>) -> T {
+    let woken = Arc::new(Woken(Notify::new()));
+    loop {
+        let waker = Waker::from(Arc::clone(&woken));
+        let polled =
+            off_thread(move || match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(output) => Ok(output),
+                Poll::Pending => Err(future),
+            });
+        match polled.await {
+            Ok(output) => return output,
+            Err(pending) => future = pending,
+        }
+        // `Notify` stores a wake-up that arrived during the poll.
+        woken.0.notified().await;
+    }
+}
+
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 

@@ -91,7 +91,7 @@ pub fn later_measured<M: Encodable + Send + 'static>(
             .ok_or_else(|| oversized::out_of_memory(bytes))?;
         let pending = encode_with_permit(session, version, memory, std::future::ready(response));
         if bytes > INLINE_BYTES_MAX {
-            offload::poll_off_thread(pending).await
+            highwater_broker::poll_off_thread(pending).await
         } else {
             pending.await
         }

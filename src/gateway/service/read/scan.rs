@@ -3,7 +3,6 @@
 use std::slice;
 use std::time::Duration;
 
-use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_env::{Pool, Shutdown};
 use highwater_log::Isolation;
@@ -39,9 +38,9 @@ impl Scanner {
         self.time_left().is_zero() || self.stopping.is_requested()
     }
 
-    /// Visits the records from `at` up to `end` in about `bytes_max` of batches, on the blocking
-    /// pool. If no readable record is left, the walk gets to `end`.
-    pub(crate) async fn scan<V: Visitor + Send + 'static>(
+    /// Visits the records from `at` up to `end` in about `bytes_max` of batches. If no readable
+    /// record is left, the walk gets to `end`. Must be polled on the blocking pool.
+    pub(crate) async fn scan<V: Visitor>(
         &self,
         at: Position,
         end: Offset,
@@ -84,14 +83,10 @@ impl Scanner {
                 Walked { next_offset: end, bytes, error: None, gaps: Gaps::default() },
             ));
         }
-        let memory = reserve(session, Pool::DecodedRequests, bytes).await?;
+        let _memory = reserve(session, Pool::DecodedRequests, bytes).await?;
         let end = end.min(readable_end(&fetched, *isolation));
-        let work = move || {
-            let walked = walk(&at, end, &fetched, &pool, &mut visitor);
-            drop(memory);
-            (visitor, walked)
-        };
-        Ok(off_thread(work).await)
+        let walked = walk(&at, end, &fetched, &pool, &mut visitor);
+        Ok((visitor, walked))
     }
 
     fn time_left(&self) -> Duration {

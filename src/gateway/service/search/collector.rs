@@ -47,12 +47,12 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn new(scan: &Scan<'_>) -> Self {
+    pub(super) fn new(scan: &Scan<'_>, matches_max: usize) -> Self {
         Self {
             filter: scan.search.filter.clone(),
             clock: Arc::clone(&scan.clock),
             order: scan.search.order,
-            records_max: scan.search.records_max,
+            records_max: scan.search.records_max.min(matches_max),
             bytes_max: scan.bytes_max,
             // The rest of the pool is for its batch and the page.
             record_bytes_max: scan.pool.limit_bytes() / 3,

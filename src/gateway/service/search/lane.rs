@@ -16,16 +16,17 @@ use crate::error::ApiError;
 use crate::read::scan::Scanner;
 use crate::read::{Position, Skipped};
 
-/// Fetches start small, for a page that fills quickly, and grow to a size that stays in the cache
-/// of a processor.
-const FETCH_BYTES_MIN: usize = 64 * 1024;
+/// The first fetch assumes records of this size, unless that gives more than `FIRST_FETCH_BYTES_MAX`.
+/// Later ones grow to a size that stays in the cache of a processor.
+const ASSUMED_RECORD_BYTES: usize = 512;
+const FIRST_FETCH_BYTES_MAX: usize = 64 * 1024;
 const FETCH_BYTES_MAX: usize = 1 << 20;
 
 /// The size that windows aim for. The last fetch of each is partly wasted.
 const WINDOW_BYTES: usize = WORK_BYTES_MAX / 2;
 
-/// A window has at most this many times the offsets of the last one.
-const WINDOW_GROWTH_MAX: i64 = 8;
+/// A window, a fetch or the matches of a pass are at most this many times the last one.
+const GROWTH_MAX: usize = 8;
 
 /// What the lanes of a search share.
 pub(super) struct Scan<'a> {
@@ -36,6 +37,8 @@ pub(super) struct Scan<'a> {
     /// The memory for the records of a page.
     pub(super) bytes_max: usize,
     pub(super) effort: Effort,
+    /// The work since the search last yielded its thread.
+    pub(super) unyielded_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -49,6 +52,8 @@ pub(super) struct Lane {
     matches: u64,
     fetch_bytes: usize,
     window_offsets: i64,
+    /// The most matches that the next forward pass keeps.
+    matches_max: usize,
 }
 
 /// The place of a match on the page; the lowest is first.
@@ -71,19 +76,24 @@ struct Pass {
 }
 
 impl Lane {
+    /// `share` is the number of records that it is expected to contribute to the page.
     pub(super) fn new(
         partition: PartitionIndex,
         remaining: Range<Offset>,
-        search: &Search,
+        order: Order,
+        share: usize,
     ) -> Self {
+        // One more shows that the lane has no further place on the page.
+        let records = share + 1;
         Self {
             partition,
             remaining,
-            order: search.order,
+            order,
             progress: i64::MIN,
             matches: 0,
-            fetch_bytes: FETCH_BYTES_MIN,
-            window_offsets: search.records_max as i64,
+            fetch_bytes: FIRST_FETCH_BYTES_MAX.min(records * ASSUMED_RECORD_BYTES),
+            window_offsets: records as i64,
+            matches_max: records,
         }
     }
 
@@ -113,11 +123,12 @@ impl Lane {
     ) -> Result<Option<Stretch>, ApiError> {
         let Range { start, end } = self.remaining;
         if self.order == Order::OldestFirst {
-            let pass = self.fetch(scan, Pass::new(scan, start)).await?;
+            let pass = self.fetch(scan, Pass::new(scan, start, self.matches_max)).await?;
+            self.matches_max = self.matches_max.saturating_mul(GROWTH_MAX);
             self.remaining.start = pass.offsets.end;
             return Ok(Some(self.rank(pass)));
         }
-        let mut pass = Pass::new(scan, start.max(end.plus(-self.window_offsets)));
+        let mut pass = Pass::new(scan, start.max(end.plus(-self.window_offsets)), usize::MAX);
         while pass.offsets.end < end && pass.work_bytes() < WORK_BYTES_MAX {
             pass = self.fetch(scan, pass).await?;
         }
@@ -135,11 +146,12 @@ impl Lane {
         let partition = self.partition;
         let offset = pass.offsets.end;
         let visited = pass.collector.visited;
+        let work_bytes = pass.work_bytes();
         let at = Position::new(Arc::clone(&scan.search.selection.topic), partition, offset);
         let walked;
         (pass.collector, walked) =
             scan.scanner.scan(at, self.remaining.end, self.fetch_bytes, pass.collector).await?;
-        self.fetch_bytes = FETCH_BYTES_MAX.min(2 * self.fetch_bytes);
+        self.fetch_bytes = FETCH_BYTES_MAX.min(GROWTH_MAX * self.fetch_bytes);
         scan.effort.records += pass.collector.visited - visited;
         scan.effort.bytes += walked.bytes as u64;
         pass.batch_bytes += walked.bytes;
@@ -150,6 +162,7 @@ impl Lane {
             pass.offsets.end = skipped.offsets.end;
             pass.skipped.push(skipped);
         }
+        scan.unyielded_bytes += pass.work_bytes() - work_bytes;
         if pass.offsets.end <= offset {
             let message = format!("partition {partition} has no whole batch at offset {offset}");
             return Err(ApiError::new(503, message));
@@ -188,9 +201,9 @@ impl Lane {
 }
 
 impl Pass {
-    fn new(scan: &Scan<'_>, start: Offset) -> Self {
+    fn new(scan: &Scan<'_>, start: Offset, matches_max: usize) -> Self {
         Self {
-            collector: Collector::new(scan),
+            collector: Collector::new(scan, matches_max),
             offsets: start..start,
             skipped: Vec::new(),
             batch_bytes: 0,
@@ -199,13 +212,13 @@ impl Pass {
 
     /// An unreadable batch costs a fetch, however small it is.
     fn work_bytes(&self) -> usize {
-        self.batch_bytes.max(self.collector.work_bytes) + self.skipped.len() * FETCH_BYTES_MIN
+        self.batch_bytes.max(self.collector.work_bytes) + self.skipped.len() * FIRST_FETCH_BYTES_MAX
     }
 
     /// After a pass that gave up, this is at most half of the offsets that it covered.
     fn next_window_offsets(&self) -> i64 {
         let covered = self.offsets.end.get() - self.offsets.start.get();
         let fitting = covered as f64 * WINDOW_BYTES as f64 / self.work_bytes().max(1) as f64;
-        (fitting as i64).min(covered.saturating_mul(WINDOW_GROWTH_MAX)).max(1)
+        (fitting as i64).min(covered.saturating_mul(GROWTH_MAX as i64)).max(1)
     }
 }

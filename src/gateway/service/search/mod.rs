@@ -13,8 +13,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::OffsetQuery;
 use highwater_broker::session::Session;
+use highwater_broker::{OffsetQuery, poll_off_thread};
 use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_log::{Isolation, OwnedRecord};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
@@ -37,6 +37,9 @@ const POOL_SHARE: usize = 16;
 
 /// A page ends once it has passed this many unreadable batches.
 const SKIPPED_MAX: usize = 100;
+
+/// A search yields its thread after this much work, so that it can be cancelled.
+const YIELD_WORK_BYTES: usize = 1 << 20;
 
 pub struct Search {
     pub selection: Selection,
@@ -95,17 +98,31 @@ pub struct Effort {
 /// Cancel safe.
 pub async fn search(
     session: &Session,
+    search: Search,
+    stopping: &Shutdown,
+) -> Result<Found, ApiError> {
+    let session = session.clone();
+    let stopping = stopping.clone();
+    // One job for each fetch would cost more than a partition's share of a page.
+    poll_off_thread(Box::pin(async move { find_page(&session, search, &stopping).await })).await
+}
+
+async fn find_page(
+    session: &Session,
     mut search: Search,
     stopping: &Shutdown,
 ) -> Result<Found, ApiError> {
     search.records_max = search.records_max.clamp(1, RECORDS_MAX);
     let timeout = search.timeout.min(TIMEOUT_MAX);
     let scanner = Scanner::new(session, search.isolation, timeout, stopping);
-    let ranges = search.ranges(session).await?.into_iter();
-    let lanes = ranges.map(|(partition, range)| Lane::new(partition, range, &search)).collect();
+    let ranges = search.ranges(session).await?;
+    let open = ranges.iter().filter(|(_, range)| !range.is_empty()).count();
+    let share = search.records_max.div_ceil(open.max(1));
+    let lanes = ranges.into_iter();
+    let lanes = lanes.map(|(partition, range)| Lane::new(partition, range, search.order, share));
     let pool = session.memory_pool(Pool::DecodedRequests);
     let bytes_max = PAGE_BYTES_MAX.min(pool.limit_bytes() / POOL_SHARE);
-    let mut page = Page::new(lanes, search.records_max, bytes_max, pool.empty_permit());
+    let mut page = Page::new(lanes.collect(), search.records_max, bytes_max, pool.empty_permit());
     let mut scan = Scan {
         search: &search,
         scanner,
@@ -113,6 +130,7 @@ pub async fn search(
         pool,
         bytes_max,
         effort: Effort::default(),
+        unyielded_bytes: 0,
     };
     let stop = fill(session, &mut page, &mut scan).await?;
     // The topic may have been recreated between two fetches.
@@ -124,6 +142,10 @@ async fn fill(session: &Session, page: &mut Page, scan: &mut Scan<'_>) -> Result
     let Search { selection, isolation, scanned_bytes_max, .. } = scan.search;
     let mut has_progress = false;
     loop {
+        if scan.unyielded_bytes >= YIELD_WORK_BYTES {
+            scan.unyielded_bytes = 0;
+            tokio::task::yield_now().await;
+        }
         let index = match page.next_lane() {
             Err(stop) => return Ok(stop),
             Ok(index) if !has_progress => index,

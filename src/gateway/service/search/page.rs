@@ -1,6 +1,8 @@
 //! Merges the matches of all lanes, and keeps the first ones.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::binary_heap::PeekMut;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
@@ -13,6 +15,8 @@ use crate::read::Skipped;
 
 pub(super) struct Page {
     pub(super) lanes: Vec<Lane>,
+    /// The lanes that may have more, each with the rank that it had when it was last looked at.
+    queue: BinaryHeap<Reverse<(Rank, usize)>>,
     /// With the index of their lane, like `records`.
     pub(super) skipped: Vec<(usize, Skipped)>,
     records: BTreeMap<Rank, (usize, OwnedRecord)>,
@@ -32,7 +36,9 @@ impl Page {
         bytes_max: usize,
         memory: BytePermit,
     ) -> Self {
+        let ranks = lanes.iter().map(Lane::next_rank).zip(0..);
         Self {
+            queue: ranks.map(Reverse).collect(),
             lanes,
             skipped: Vec::new(),
             records: BTreeMap::new(),
@@ -45,13 +51,27 @@ impl Page {
     }
 
     /// The index of the lane that is furthest behind, unless no lane can change the page.
-    pub(super) fn next_lane(&self) -> Result<usize, Stop> {
-        let open = self.lanes.iter().enumerate().filter(|(_, lane)| !lane.remaining.is_empty());
-        match open.map(|(index, lane)| (lane.next_rank(), index)).min() {
-            None => Err(Stop::End),
-            Some((rank, index)) if self.cutoff.is_none_or(|cutoff| rank <= cutoff) => Ok(index),
-            Some(_) if self.records.len() == self.records_max => Err(Stop::Records),
-            Some(_) => Err(Stop::PageSize),
+    pub(super) fn next_lane(&mut self) -> Result<usize, Stop> {
+        while let Some(mut first) = self.queue.peek_mut() {
+            let Reverse((rank, index)) = *first;
+            let lane = &self.lanes[index];
+            if lane.remaining.is_empty() {
+                // If it is rewound later, then to a rank beyond the cutoff.
+                PeekMut::pop(first);
+            } else if rank != lane.next_rank() {
+                *first = Reverse((lane.next_rank(), index));
+            } else if self.cutoff.is_none_or(|cutoff| rank <= cutoff) {
+                return Ok(index);
+            } else {
+                break;
+            }
+        }
+        if self.lanes.iter().all(|lane| lane.remaining.is_empty()) {
+            Err(Stop::End)
+        } else if self.records.len() == self.records_max {
+            Err(Stop::Records)
+        } else {
+            Err(Stop::PageSize)
         }
     }
 
