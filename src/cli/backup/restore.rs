@@ -36,8 +36,9 @@ const MARKER: &str = "highwater-restore.json";
 /// The number of bytes at the start of an archive whose checksum identifies it.
 const HEAD_BYTES: usize = 64 * 1024;
 
-/// The size limit of a manifest, enough for about ten million files.
-const MANIFEST_BYTES_MAX: u64 = 1 << 30;
+/// The size limit of a manifest is this for its list of problems, and a share for each member.
+const MANIFEST_BYTES_BASE: u64 = 64 << 20;
+const MANIFEST_BYTES_PER_MEMBER: u64 = 1024;
 
 /// The size limit of `meta.properties`, which has only a few lines.
 const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
@@ -405,8 +406,13 @@ fn member(
     let is_identity = destination.relative_path == Path::new(MetaProperties::FILE_NAME);
     if member_path == manifest::FILE_NAME || is_identity {
         let mut contents = Vec::new();
-        let bytes_max = if is_identity { IDENTITY_BYTES_MAX } else { MANIFEST_BYTES_MAX };
-        entry.take(bytes_max).read_to_end(&mut contents).map_err(corrupt)?;
+        let listed_bytes = MANIFEST_BYTES_PER_MEMBER * unpacked.members.len() as u64;
+        let bytes_max =
+            if is_identity { IDENTITY_BYTES_MAX } else { MANIFEST_BYTES_BASE + listed_bytes };
+        if entry.take(bytes_max + 1).read_to_end(&mut contents).map_err(corrupt)? as u64 > bytes_max
+        {
+            return Err(damaged(archive, format!("{member_path} has more than {bytes_max} bytes")));
+        }
         if !is_identity {
             unpacked.manifest = Some(contents);
             return Ok(());

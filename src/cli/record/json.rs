@@ -5,15 +5,15 @@
 //! `value` are instead objects: the payloads of docs/gateway/values.md.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_types::{PartitionIndex, Timestamp};
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{Header, Record};
 
@@ -55,10 +55,16 @@ pub(crate) struct JsonRecord {
     pub is_copy: bool,
 }
 
-/// The members of an object. A `Map` alone would keep the last value of a repeated name.
-enum Fields {
-    Distinct(Map<String, Value>),
-    Repeated(String),
+/// The members of an object, still as text, because a tree takes up to 16 times as much memory.
+type Members<'a> = BTreeMap<&'static str, &'a RawValue>;
+
+/// The members under the names of [`FIELDS`], or a message about the first invalid name.
+struct Fields<'a>(Result<Members<'a>, String>);
+
+/// An object whose other members are checked when it is encoded.
+#[derive(serde::Deserialize)]
+struct Payload {
+    encoding: Option<IgnoredAny>,
 }
 
 /// How a JSON string represents bytes.
@@ -116,9 +122,9 @@ pub(crate) fn with_payloads(
 /// The error is a message for the user.
 pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
     let mut fields = parse_fields(line)?;
-    let payloads =
-        [take_payload(&mut fields, "key", line)?, take_payload(&mut fields, "value", line)?];
-    let object = Value::Object(fields);
+    let payloads = [take_payload(&mut fields, "key")?, take_payload(&mut fields, "value")?];
+    let object = fields.into_iter().map(|(name, json)| Ok((name, parse_field(name, json)?)));
+    let object: Value = object.collect::<Result<_, String>>()?;
     let partition = integer(&object, "partition", 0, i32::MAX.into())?;
     Ok(JsonRecord {
         partition: partition.map(|index| PartitionIndex::new(index as i32)),
@@ -131,40 +137,33 @@ pub(crate) fn decode(line: &[u8]) -> Result<JsonRecord, String> {
     })
 }
 
-/// Returns the fields under the names of [`FIELDS`].
-fn parse_fields(line: &[u8]) -> Result<Map<String, Value>, String> {
-    let mut fields = match serde_json::from_slice(line) {
-        Ok(Fields::Distinct(fields)) => fields,
-        Ok(Fields::Repeated(name)) => return Err(format!("the field {name:?} occurs twice")),
+fn parse_fields(line: &[u8]) -> Result<Members<'_>, String> {
+    match serde_json::from_slice(line) {
+        Ok(Fields(fields)) => fields,
         Err(_) if str::from_utf8(line).is_err() => {
-            return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+            Err("it is not UTF-8; save the file as UTF-8".to_owned())
         }
         Err(error) if error.is_data() => {
-            return Err("expected a JSON object; `jq -c '.[]'` splits an array".to_owned());
+            Err("expected a JSON object; `jq -c '.[]'` splits an array".to_owned())
         }
         Err(error) if error.is_eof() => {
             let advice = "each record must be on one line, as `jq -c .` writes it";
-            return Err(format!("invalid JSON: it ends early; {advice}"));
+            Err(format!("invalid JSON: it ends early; {advice}"))
         }
-        Err(error) => return Err(format!("invalid JSON at column {}", error.column())),
-    };
-    fields.retain(|name, _| !KCAT_IGNORED.contains(&name.as_str()));
-    for (synonym, name) in KCAT_NAMES {
-        let Some(value) = fields.remove(synonym) else { continue };
-        if value.is_object() {
-            return Err(format!("{synonym}: expected no object"));
-        }
-        if fields.insert(name.to_owned(), value).is_some() {
-            return Err(format!("{synonym} and {name} exclude each other"));
-        }
-    }
-    match fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
-        Some(unknown) => Err(format!("unknown field {unknown:?}; expected {}", FIELDS.join(", "))),
-        None => Ok(fields),
+        Err(error) => Err(format!("invalid JSON at column {}", error.column())),
     }
 }
 
-impl<'de> Deserialize<'de> for Fields {
+/// Only headers are a list. Any other list or object is read as an empty one, for its error.
+fn parse_field(name: &str, json: &RawValue) -> Result<Value, String> {
+    let is_headers = name.starts_with("headers") && json.get().starts_with('[');
+    if !is_headers && json.get().starts_with(['[', '{']) {
+        return Ok(json!({}));
+    }
+    serde_json::from_str(json.get()).map_err(|error| format!("{name}: invalid JSON: {error}"))
+}
+
+impl<'de> Deserialize<'de> for Fields<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(FieldsVisitor)
     }
@@ -173,47 +172,63 @@ impl<'de> Deserialize<'de> for Fields {
 struct FieldsVisitor;
 
 impl<'de> Visitor<'de> for FieldsVisitor {
-    type Value = Fields;
+    type Value = Fields<'de>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Fields, A::Error> {
-        let mut fields = Map::new();
-        let mut repeated = None;
-        while let Some((name, value)) = members.next_entry::<String, Value>()? {
-            if fields.contains_key(&name) {
-                repeated = Some(name);
-            } else {
-                fields.insert(name, value);
-            }
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Members::new();
+        let mut checked = Ok(());
+        while let Some((name, json)) = members.next_entry::<String, &RawValue>()? {
+            checked = checked.and_then(|()| add_field(&mut fields, &name, json));
         }
-        Ok(repeated.map_or(Fields::Distinct(fields), Fields::Repeated))
+        Ok(Fields(checked.and_then(|()| rename_kcat_fields(fields))))
     }
 }
 
-/// Returns the JSON of a key or value that is an object, as `line` has it. A `Value` would round
+fn add_field<'a>(fields: &mut Members<'a>, name: &str, json: &'a RawValue) -> Result<(), String> {
+    let synonyms = KCAT_NAMES.map(|(synonym, _)| synonym);
+    let mut known = FIELDS.into_iter().chain(synonyms).chain(KCAT_IGNORED);
+    let Some(name) = known.find(|known| *known == name) else {
+        return Err(format!("unknown field {name:?}; expected {}", FIELDS.join(", ")));
+    };
+    match fields.insert(name, json) {
+        Some(_) => Err(format!("the field {name:?} occurs twice")),
+        None => Ok(()),
+    }
+}
+
+fn rename_kcat_fields(mut fields: Members<'_>) -> Result<Members<'_>, String> {
+    for (synonym, name) in KCAT_NAMES {
+        let Some(json) = fields.remove(synonym) else { continue };
+        if json.get().starts_with('{') {
+            return Err(format!("{synonym}: expected no object"));
+        }
+        if fields.insert(name, json).is_some() {
+            return Err(format!("{synonym} and {name} exclude each other"));
+        }
+    }
+    Ok(fields)
+}
+
+/// Returns the JSON of a key or value that is an object, as the line has it. A `Value` would round
 /// its numbers.
-fn take_payload(
-    fields: &mut Map<String, Value>,
-    name: &str,
-    line: &[u8],
-) -> Result<Option<String>, String> {
-    let Some(Value::Object(payload)) = fields.get(name) else { return Ok(None) };
-    if !payload.contains_key("encoding") {
+fn take_payload(fields: &mut Members<'_>, name: &str) -> Result<Option<String>, String> {
+    let json = fields.get(name).map(|json| json.get());
+    let Some(json) = json.filter(|json| json.starts_with('{')) else { return Ok(None) };
+    if let Ok(Payload { encoding: None }) = serde_json::from_str(json) {
         return Err(format!(
             "{name}: an object must be a payload with an encoding; to store the object itself, \
              write it as a string, as `jq -c '.{name} |= tojson'` does"
         ));
     }
-    if fields.get(&format!("{name}Base64")).is_some_and(|exact| !exact.is_null()) {
+    if fields.get(&*format!("{name}Base64")).is_some_and(|exact| exact.get() != "null") {
         return Err(format!("{name}: an object and {name}Base64 exclude each other"));
     }
     fields.remove(name);
-    let written: HashMap<String, &RawValue> =
-        serde_json::from_slice(line).map_err(|error| format!("invalid JSON: {error}"))?;
-    Ok(written.get(name).map(|json| json.get().to_owned()))
+    Ok(Some(json.to_owned()))
 }
 
 /// Reads the field `name`, or its Base64 form if that is not null. The two agree if the text is
@@ -358,6 +373,8 @@ mod tests {
             (r#"{"value":"masked","valueBase64":"/w=="}"#, "value and valueBase64 disagree"),
             (r#"{"key":null,"keyBase64":"/w=="}"#, "key and keyBase64 disagree"),
             (r#"{"headers":[],"headersBase64":[["h","/w=="]]}"#, "headers and headersBase64"),
+            (r#"{"value":"a","value":"b"}"#, "the field \"value\" occurs twice"),
+            (r#"{"value":[7]}"#, "value: expected a string or null"),
             (r#"{"value":7}"#, "value: expected a string or null"),
             (r#"{"keyBase64":"!"}"#, "key: invalid Base64"),
             (r#"{"partition":-1}"#, "partition: expected an integer"),
