@@ -199,7 +199,13 @@ impl Task {
     ) -> io::Result<T> {
         let scheduler = Arc::clone(&self.scheduler);
         let threads = &self.schedules.firing_threads;
-        self.schedules.run_blocking(threads, move || work(&mut scheduler.lock())).await
+        let partition = Arc::clone(&self.partition);
+        let counted_work = move || {
+            let result = work(&mut scheduler.lock());
+            partition.count_read_descriptors();
+            result
+        };
+        self.schedules.run_blocking(threads, counted_work).await
     }
 }
 

@@ -22,6 +22,10 @@ use crate::partition::TopicPolicy;
 /// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
 
+/// The scheduler decompresses records outside the memory budget. The size of all others is limited
+/// by their target.
+const CANCELLATION_BYTES_MAX: usize = 1 << 20;
+
 /// The rights of a producer on a broker that enforces ACLs.
 pub(crate) trait WriteRights: Debug + Send + Sync {
     /// Audits a denial.
@@ -49,6 +53,15 @@ enum Refusal {
 /// A target's config and partition count, by its name.
 type Targets = HashMap<String, Result<(Arc<TopicPolicy>, usize), Refusal>>;
 
+fn check_cancellation(record: &Record<'_>) -> Result<(), Refusal> {
+    match record_bytes(record) {
+        ..=CANCELLATION_BYTES_MAX => Ok(()),
+        bytes => Err(Refusal::Invalid(format!(
+            "The cancellation has {bytes} bytes, which exceeds the limit of {CANCELLATION_BYTES_MAX}"
+        ))),
+    }
+}
+
 impl ScheduleCheck<'_> {
     /// Returns true if the batch may replace or cancel records.
     pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<bool, ProduceError> {
@@ -70,6 +83,7 @@ impl ScheduleCheck<'_> {
                 !matches!(instruction, Ok(Instruction::Deliver(Deliver { id: None, .. })));
             let checked = match instruction {
                 Ok(Instruction::Deliver(_)) if is_full => {
+                    memory.report_refusal();
                     return Err(BatchRejection::NoMemory.into());
                 }
                 Ok(Instruction::Deliver(deliver)) => {
@@ -78,7 +92,9 @@ impl ScheduleCheck<'_> {
                         refused => refused,
                     }
                 }
-                Ok(Instruction::CancelId(_) | Instruction::CancelOffset(_)) => Ok(()),
+                Ok(Instruction::CancelId(_) | Instruction::CancelOffset(_)) => {
+                    check_cancellation(&record)
+                }
                 Err(invalid) => Err(Refusal::Invalid(invalid.to_string())),
             };
             if let Err(refusal) = checked {
