@@ -184,3 +184,30 @@ fn idle_indexes_keep_only_a_sixteenth_of_the_descriptors() {
         paths.filter(|path| path.to_string_lossy().contains("schedule-index")).count() <= 256 / 16
     });
 }
+
+#[test]
+fn schedulers_leave_descriptors_to_other_topics() {
+    let data = tempfile::tempdir().unwrap();
+    let run = |process: &Process, words: &str, input: &str| {
+        let words = format!("{words} --broker {}", process.address());
+        run_command(&Vec::from_iter(words.split(' ')), input)
+    };
+    let mut process = Process::start(data.path(), &[]);
+    run(&process, "topic create orders", "");
+    let timers =
+        "--set highwater.delivery.mode=schedule --set highwater.delivery.target.topic=orders";
+    run(&process, &format!("topic create timers --partitions 200 {timers}"), "");
+    let record = |index| {
+        format!(r#"{{"partition":{index},"value":"v","headers":[["x-deliver-after","1h"]]}}"#)
+    };
+    run(&process, "produce timers --json", &Vec::from_iter((0..200).map(record)).join("\n"));
+    process.stop_and_read_log();
+
+    let mut process = Process::start_with_descriptors(data.path(), 128);
+    // This waits until every scheduler has read its log.
+    let now = |index| record(index).replace("1h", "0");
+    run(&process, "produce timers --json", &Vec::from_iter((0..200).map(now)).join("\n"));
+    assert_eq!(run(&process, "consume orders --follow --max 200", "").lines().count(), 200);
+    run(&process, "produce plain", "a\n");
+    process.stop_and_read_log();
+}

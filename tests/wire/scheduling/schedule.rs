@@ -210,6 +210,20 @@ fn an_invalid_record_is_refused_with_the_reason() {
     assert_eq!(fixture.offsets("timers"), [0, 0]);
 }
 
+#[test]
+fn a_huge_cancellation_is_refused() {
+    let fixture = Fixture::with_timers();
+    fixture.create(
+        "wide",
+        &[("highwater.delivery.mode", "schedule"), ("max.message.bytes", "4000000")],
+    );
+    let cancellation = Message::cancel("a").with("padding", "x".repeat(2 << 20));
+    let batch = encode(&[cancellation], BatchTemplate::default());
+    let response = fixture.connect().produce("wide", batch).unwrap();
+    assert_eq!(response.error_code, INVALID_RECORD);
+    assert!(response.error_message.unwrap().contains("The cancellation has"));
+}
+
 fn transactional_producer(fixture: &Fixture, name: &str) -> Producer {
     let mut connection = fixture.connect();
     let transactional_id = text(name).into();

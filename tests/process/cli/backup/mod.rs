@@ -128,6 +128,23 @@ fn an_archive_is_a_standard_tar_zst_file() {
 }
 
 #[test]
+fn an_oversized_manifest_is_refused_by_name() {
+    use std::io::Read;
+
+    let work = TempDir::new().expect("a directory");
+    let archive = work.path().join("a.tar.zst");
+    let encoder = zstd::Encoder::new(fs::File::create(&archive).unwrap(), 1).unwrap();
+    let mut tar = tar::Builder::new(encoder.auto_finish());
+    let mut header = tar::Header::new_ustar();
+    header.set_size(80 << 20);
+    let zeros = std::io::repeat(0).take(80 << 20);
+    tar.append_data(&mut header, "highwater-backup.json", zeros).unwrap();
+    drop(tar);
+    let error = fail(&["restore", text(&archive), "--check"]);
+    assert!(error.contains("highwater-backup.json has more than"), "{error}");
+}
+
+#[test]
 fn a_damaged_archive_is_refused_and_leaves_no_startable_directory() {
     /// The position of the first zstd frame header descriptor. Its bit 4 is unused (RFC 8878,
     /// 3.1.1.1.1.3), so flipping it is harmless.
