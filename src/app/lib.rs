@@ -56,9 +56,9 @@ pub use self::{blueprint::create_topics, blueprint::log_notes, hosted::runtime_b
 /// syncing the logs.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The memory budget is capped at `BUDGET_PARTS / LIMIT_PARTS` of the cgroup memory limit.
-const LIMIT_PARTS: u64 = 8;
-const BUDGET_PARTS: u64 = 3;
+/// The resident size is at most twice the memory budget, and this much.
+const BASE_RESIDENT_BYTES: u64 = 16 << 20;
+const BUDGET_BYTES_MIN: u64 = 1 << 20;
 /// Below this memory limit, socket buffers get a fixed size. They count against the limit, and the
 /// kernel would let each grow to several MiB.
 const SOCKET_AUTOTUNING_MIN_BYTES: u64 = 1 << 30;
@@ -398,18 +398,19 @@ async fn bind_http(address: Option<String>) -> Result<Option<BoundGateway>, Star
 
 /// Adapts `settings` to a hard memory limit, such as that of [`env::memory_limit`].
 ///
-/// Caps the memory budget at three eighths of `limit_bytes`, leaving the rest for code, stacks and
-/// heap fragmentation. Below 1 GiB it also gives socket buffers a fixed size.
+/// Lowers the memory budget until the resident size that it implies fits into `limit_bytes`.
+/// Below 1 GiB it also gives socket buffers a fixed size.
 pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -> BrokerSettings {
     let mut settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
     let Some(limit) = limit_bytes else { return settings };
-    let budget_max = usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX);
+    let budget_max = (limit.saturating_sub(BASE_RESIDENT_BYTES) / 2).max(BUDGET_BYTES_MIN);
+    let budget_max = usize::try_from(budget_max).unwrap_or(usize::MAX);
     if settings.memory_bytes > budget_max {
         info!(
             configured = settings.memory_bytes,
             budget = budget_max,
             limit,
-            "lowering highwater.memory.bytes to fit the cgroup memory limit"
+            "lowering highwater.memory.bytes to fit the memory limit of the container or machine"
         );
         settings.memory_bytes = budget_max;
     }

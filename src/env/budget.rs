@@ -28,6 +28,12 @@ pub struct BytePermit {
     grant: Grant,
 }
 
+/// The limit of one of several users of `bytes` of memory: three quarters of what the others leave.
+/// It can take most of the memory while they need little, but never locks them out.
+pub fn borrowing_limit(bytes: usize, others_bytes: usize) -> usize {
+    bytes.saturating_sub(others_bytes) / 4 * 3
+}
+
 impl ByteBudget {
     /// Creates a budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Arc<Self> {
@@ -39,9 +45,10 @@ impl ByteBudget {
         Arc::new(Self { ledger: Arc::clone(&self.ledger), pool: Some(pool) })
     }
 
-    /// The limit of this budget or pool in bytes.
+    /// The limit of this budget or pool in bytes. That of a pool which borrows changes with the use
+    /// of the others.
     pub fn limit_bytes(&self) -> usize {
-        self.charged_pool().limit_bytes(self.ledger.limit_bytes())
+        self.ledger.limit_of(self.charged_pool())
     }
 
     /// Returns the bytes currently in use.
@@ -78,6 +85,22 @@ impl ByteBudget {
     /// Cancel safe.
     pub async fn wait_for_shortage(&self) {
         self.ledger.wait_for_shortage().await;
+    }
+
+    /// Records that a client's request has failed because this pool is full.
+    pub fn report_refusal(&self) {
+        self.ledger.report_refusal(self.charged_pool());
+    }
+
+    /// The number of refusals that this pool has reported.
+    pub fn refusals(&self) -> u64 {
+        self.ledger.refusals(self.charged_pool())
+    }
+
+    /// Completes once any pool has a waiter or has reported a refusal, or the use has grown
+    /// noticeably. For a single caller. Cancel safe.
+    pub async fn wait_for_review(&self) {
+        self.ledger.wait_for_review().await;
     }
 
     /// The bytes of the whole budget that are neither long-lived nor reserved for requests.
@@ -148,6 +171,12 @@ impl BytePermit {
             self.budget.ledger.resize(self.budget.charged_pool(), &mut self.grant, bytes);
         }
     }
+
+    /// Like [`Self::resize`], but grows only up to the pool's limit. Stored state may be larger
+    /// than that, and must not block the requests that would delete it.
+    pub fn cover(&mut self, bytes: usize) {
+        self.resize(bytes.min(self.bytes().max(self.budget.limit_bytes())));
+    }
 }
 
 impl Drop for BytePermit {
@@ -176,13 +205,17 @@ impl<'b> GrowingPermit<'b> {
     /// Grows the permit to at least `bytes`.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), GrowError> {
         let Some(budget) = self.budget.filter(|_| bytes > 0) else { return Ok(()) };
-        let limit = Pool::Decompression.limit_bytes(budget.ledger.limit_bytes());
+        let limit = budget.ledger.limit_of(Pool::Decompression);
         if bytes > limit {
             return Err(GrowError::Ever { limit });
         }
         let empty = || budget.pool(Pool::Decompression).empty_permit();
         let wanted = bytes.next_multiple_of(Self::STEP_BYTES).min(limit);
-        self.permit.get_or_insert_with(empty).try_grow(wanted).then_some(()).ok_or(GrowError::Now)
+        if self.permit.get_or_insert_with(empty).try_grow(wanted) {
+            return Ok(());
+        }
+        budget.ledger.report_refusal(Pool::Decompression);
+        Err(GrowError::Now)
     }
 }
 

@@ -41,7 +41,7 @@ pub use self::io_errors::{is_disk_full, is_out_of_descriptors};
 pub use self::io_errors::{is_path_error, is_resource_exhausted};
 pub use aligned_buffer::AlignedBuffer;
 pub use budget::Pool;
-pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit};
+pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit, borrowing_limit};
 pub use cached::Cached;
 pub use clock::{
     Backoff, Clock, ClockReading, Elapsed, ManualClock, STEP_MS_MIN, Sleep, SteadyTime, StepFilter,
@@ -59,7 +59,7 @@ pub use io_runtime::shut_down_in_background;
 pub use listening_socket::ListeningSocket;
 pub use mapped::MappedFile;
 pub use memory::memory_limit;
-pub use memory::{trim_heap, tune_allocator};
+pub use memory::{trim_heap, trim_heap_above, tune_allocator};
 pub use memory_file::MemoryFile;
 pub use mistakes::Mistake;
 pub use overlay::{Change, Overlay};

@@ -2,8 +2,9 @@
 //!
 //! The guard measures a body without allocating. The resulting [`Footprint`] covers the decoded
 //! request, the handler's working state and the part of the response that grows with the request.
-//! That amount is taken from the pool for decoded requests and held until the response is sent. A
-//! request that can never fit closes its connection, like one above `socket.request.max.bytes`,
+//! That amount is taken from the pool for decoded requests and held until the response is sent,
+//! except that a fetch returns most of it while it waits for records.
+//! A request that can never fit closes its connection, like one above `socket.request.max.bytes`,
 //! because a response with an error for each of its elements would not fit either.
 //!
 //! A large request is measured, decoded, handled and encoded on the blocking pool.
@@ -35,6 +36,12 @@ const INLINE_BODY_BYTES_MAX: usize = 4 << 20;
 /// that way on an async thread.
 const INLINE_NAME_BYTES_MAX: usize = 2 << 20;
 
+const FETCH: i16 = 1;
+
+/// What a fetch holds for each partition while it waits: the position, the lookup and the entry in
+/// the purgatory.
+const WAITING_PARTITION_BYTES: usize = 192;
+
 /// How long a request waits for memory before its connection is closed.
 const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -59,7 +66,10 @@ pub(super) fn start(route: Route, request: RequestContext, pool: &Arc<ByteBudget
                 };
             }
             match pool.try_take(footprint.bytes) {
-                Some(permit) => hold_permit(permit, request.handle_with(route.handler)),
+                Some(permit) => {
+                    let outcome = request.handle_with(route.handler);
+                    hold_permit(permit, waiting_bytes(api, &footprint), outcome)
+                }
                 None => start_off_thread(route, request, Arc::clone(pool)),
             }
         }
@@ -82,7 +92,10 @@ fn start_off_thread(route: Route, request: RequestContext, pool: Arc<ByteBudget>
     Outcome::Serial(Box::pin(async move {
         match admit(route.api, request, &pool).await {
             Ok((request, footprint, permit)) => {
-                offload::handle(move || hold_permit(permit, call(route, request, &footprint))).await
+                let waiting_bytes = waiting_bytes(route.api, &footprint);
+                let handle =
+                    move || hold_permit(permit, waiting_bytes, call(route, request, &footprint));
+                offload::handle(handle).await
             }
             Err(disconnect) => Outcome::Close(disconnect),
         }
@@ -127,15 +140,26 @@ fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Out
     request.handle_with(route.handler)
 }
 
+/// The part of `footprint` that a request needs while its response is pending.
+fn waiting_bytes(api: &Api, footprint: &Footprint) -> usize {
+    if api.key != FETCH {
+        return footprint.bytes;
+    }
+    let returned = footprint.elements * (weights(api).element - WAITING_PARTITION_BYTES);
+    footprint.bytes.saturating_sub(returned).max(footprint.elements * WAITING_PARTITION_BYTES)
+}
+
 /// Holds `permit` until the response is built, then resizes it to the response until that is sent.
-pub(super) fn hold_permit(permit: BytePermit, outcome: Outcome) -> Outcome {
+fn hold_permit(mut permit: BytePermit, waiting_bytes: usize, outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::Ready(response) => Outcome::Ready(attach_permit(permit, response)),
         Outcome::Later(pending) => {
+            permit.resize(waiting_bytes);
             Outcome::Later(Box::pin(async move { Ok(attach_permit(permit, pending.await?)) }))
         }
         Outcome::Serial(effect) => {
-            Outcome::Serial(Box::pin(async move { hold_permit(permit, effect.await) }))
+            let held = async move { hold_permit(permit, waiting_bytes, effect.await) };
+            Outcome::Serial(Box::pin(held))
         }
         Outcome::NoReply | Outcome::Close(_) => outcome,
     }
@@ -165,7 +189,6 @@ pub(super) fn layout(api: &Api) -> &'static [Field] {
 /// Memory per part of a request. `tests/wire/request_memory.rs` checks every API against these
 /// figures.
 fn weights(api: &Api) -> Weights {
-    const FETCH: i16 = 1;
     const OFFSET_COMMIT: i16 = 8;
     const OFFSET_FETCH: i16 = 9;
     const TXN_OFFSET_COMMIT: i16 = 28;

@@ -1,12 +1,13 @@
-//! Bounds the memory that clients can make the metadata image use.
+//! Accounts for the metadata image, and for the logs of its partitions, in the pool `metadata`.
 //!
-//! The image is not a pool of the memory budget, because it can neither wait nor be evicted.
-//! Instead, a change that would grow it beyond a limit is rejected. Changes that do not grow it
-//! always pass, and a metadata log that is already larger still loads.
+//! The image can neither wait nor be evicted, so a change that would grow it beyond a limit is
+//! rejected. Changes that do not grow it always pass, and a metadata log that is already larger
+//! still loads.
 
-use std::{array, iter, mem};
+use std::sync::Arc;
+use std::{array, iter};
 
-use highwater_observe::warn;
+use highwater_env::{ByteBudget, BytePermit, Pool, borrowing_limit};
 use highwater_security::acl::Acl;
 
 use super::change::{ConfigChange, NewTopic, SizeLimitExceeded};
@@ -15,8 +16,9 @@ use super::records::{MetadataRecord, OpaqueKey};
 
 /// Estimated heap bytes of a topic, including a name of the maximum length.
 const TOPIC_BYTES: usize = 768;
-/// Estimated heap bytes of a partition with one replica.
-const PARTITION_BYTES: usize = 256;
+/// Estimated heap bytes of a partition whose log has been written and read. An unused one takes a
+/// tenth of that, but opening its log cannot be refused.
+const PARTITION_BYTES: usize = 6 * 1024;
 /// Estimated heap bytes of the config map of one resource, excluding all strings.
 const RESOURCE_BYTES: usize = 768;
 /// Estimated heap bytes of one config, excluding its key and value.
@@ -29,9 +31,13 @@ const ACL_BYTES: usize = 896;
 const QUOTA_BYTES: usize = 1024;
 /// A resource name is also stored in the spare maps, and an ACL in its index.
 const NAME_COPIES: usize = 4;
+/// The image is counted again after a record for each this many of its entries.
+const ENTRIES_PER_RECOUNT: usize = 8;
+/// Each share can count on the pool's limit divided by this.
+const RESERVE_DIVISOR: usize = 32;
 
-/// The parts of the image that have a limit each. Groups have their own, so that their configs
-/// cannot keep an operator from changing a topic's retention.
+/// The parts of the image, which borrow from the pool as pools do from the budget. Groups have
+/// their own, so that their configs cannot keep an operator from changing a topic's retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Share {
     Topics,
@@ -67,15 +73,6 @@ impl Share {
             Self::Acls => "ACLs",
             Self::Quotas => "client quotas",
             Self::ScramUsers => "SCRAM users",
-        }
-    }
-
-    fn limit_bytes(self, budget_bytes: usize) -> usize {
-        match self {
-            Self::Topics | Self::Acls => budget_bytes,
-            Self::Configs => budget_bytes / 2,
-            Self::GroupConfigs | Self::Quotas => budget_bytes / 4,
-            Self::ScramUsers => budget_bytes / 8,
         }
     }
 
@@ -116,22 +113,39 @@ pub enum Addition<'a> {
 /// The limits, and how much of them is in use.
 #[derive(Debug)]
 pub(super) struct SizeLimit {
-    budget_bytes: usize,
+    pool: Arc<ByteBudget>,
+    permit: BytePermit,
     /// Topics that the broker itself needs, and that are therefore never rejected.
     is_exempt: fn(&str) -> bool,
-    /// Upper bounds: deletions are only accounted for when a limit is reached.
+    /// The last count, and what has been admitted since.
     used: Sizes,
-    /// A rejection was logged, and no growth has been admitted since.
-    is_logged: bool,
+    /// The end offset of the image at the last count.
+    counted_at: i64,
 }
 
 impl SizeLimit {
-    pub(super) const NONE: Self =
-        Self { budget_bytes: usize::MAX, is_exempt: |_| true, used: [0; _], is_logged: false };
+    pub(super) fn new(image: &Image, budget: &ByteBudget, is_exempt: fn(&str) -> bool) -> Self {
+        let pool = budget.pool(Pool::Metadata);
+        let permit = pool.empty_permit();
+        let mut limit = Self { pool, permit, is_exempt, used: Sizes::default(), counted_at: 0 };
+        limit.count(image);
+        limit
+    }
 
-    pub(super) fn new(image: &Image, budget_bytes: usize, is_exempt: fn(&str) -> bool) -> Self {
-        let used = Share::ALL.map(|share| share.used_bytes(image));
-        Self { budget_bytes, is_exempt, used, is_logged: false }
+    /// Follows a published change, which may be a deletion or come from another broker.
+    pub(super) fn follow(&mut self, image: &Image) {
+        let records = image.end_offset.get().abs_diff(self.counted_at) as usize;
+        if records.saturating_mul(ENTRIES_PER_RECOUNT) >= image.configs.len() + image.opaque.len() {
+            return self.count(image);
+        }
+        self.used[Share::Topics as usize] = Share::Topics.used_bytes(image);
+        self.permit.cover(self.used.iter().sum());
+    }
+
+    fn count(&mut self, image: &Image) {
+        self.used = Share::ALL.map(|share| share.used_bytes(image));
+        self.counted_at = image.end_offset.get();
+        self.permit.cover(self.used.iter().sum());
     }
 
     /// Counts `addition` against the limits, unless it exceeds one.
@@ -142,19 +156,14 @@ impl SizeLimit {
     ) -> Result<(), SizeLimitExceeded> {
         let growth = addition.growth(image);
         if !self.exempts(addition) {
-            self.check(image, growth).inspect_err(|error| {
-                if !mem::replace(&mut self.is_logged, true) {
-                    warn!("rejecting a metadata change: {error}");
-                }
-            })?;
-            self.is_logged &= growth == Sizes::default();
+            self.check(image, growth).inspect_err(|_| self.pool.report_refusal())?;
         }
         self.used = sum(self.used, growth);
         Ok(())
     }
 
     /// Decides like [`Self::admit`] would after the image has grown by `earlier`, but counts and
-    /// logs nothing. Returns the total growth.
+    /// reports nothing. Returns the total growth.
     pub(super) fn simulate(
         &mut self,
         image: &Image,
@@ -174,13 +183,22 @@ impl SizeLimit {
     }
 
     fn check(&mut self, image: &Image, growth: Sizes) -> Result<(), SizeLimitExceeded> {
-        for (share, growth) in Share::ALL.into_iter().zip(growth).filter(|(_, bytes)| *bytes > 0) {
-            let used = &mut self.used[share as usize];
-            let limit_bytes = share.limit_bytes(self.budget_bytes);
-            if *used + growth > limit_bytes {
-                *used = share.used_bytes(image);
-            }
-            if *used + growth > limit_bytes {
+        if self.check_as_counted(growth).is_err() {
+            self.count(image);
+        }
+        self.check_as_counted(growth)
+    }
+
+    fn check_as_counted(&self, growth: Sizes) -> Result<(), SizeLimitExceeded> {
+        let grown = sum(self.used, growth);
+        let total: usize = grown.iter().sum();
+        let pool_bytes = self.pool.limit_bytes();
+        for share in Share::ALL.into_iter().filter(|share| growth[*share as usize] > 0) {
+            let bytes = grown[share as usize];
+            // Stored metadata may exceed the pool, and must not block every change of a config.
+            let others_bytes = (total - bytes).min(pool_bytes - pool_bytes / RESERVE_DIVISOR);
+            let limit_bytes = borrowing_limit(pool_bytes, others_bytes);
+            if bytes > limit_bytes {
                 return Err(SizeLimitExceeded { what: share.name(), limit_bytes });
             }
         }

@@ -60,7 +60,8 @@ pub struct MetadataStore {
     collisions: CollisionIndex,
     /// Follows the ACLs of the latest image.
     authorizer: OnceLock<Arc<Authorizer>>,
-    size_limit: Mutex<SizeLimit>,
+    /// `None` until [`Self::limit_size`].
+    size_limit: Mutex<Option<SizeLimit>>,
     queue: Mutex<Vec<QueuedChange>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
@@ -153,7 +154,7 @@ impl MetadataStore {
             collisions: CollisionIndex::from_image(&image),
             image: ArcSwap::from_pointee(image),
             authorizer: OnceLock::new(),
-            size_limit: Mutex::new(SizeLimit::NONE),
+            size_limit: Mutex::new(None),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
                 journal,
@@ -440,6 +441,9 @@ impl MetadataStore {
         let new = Arc::new(new);
         self.image.store(Arc::clone(&new));
         self.update_indexes(old, &new, &changed.topics);
+        if let Some(limit) = &mut *self.size_limit.lock() {
+            limit.follow(&new);
+        }
         if let Some(authorizer) = self.authorizer().filter(|_| !changed.acls.is_empty()) {
             let index = authorizer.acls().as_ref().clone();
             authorizer.publish(acls::updated(index, [old, &new], changed.acls));

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{Clock, Shutdown};
+use highwater_env::{BytePermit, Clock, Shutdown};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -79,6 +79,7 @@ pub(crate) struct ScrapePermit {
 pub(crate) struct ScrapeBody {
     text: String,
     _permit: ScrapePermit,
+    _memory: BytePermit,
 }
 
 impl Connections {
@@ -219,9 +220,11 @@ impl Drop for InProgress {
 }
 
 impl ScrapePermit {
-    pub(crate) fn into_body(self, text: String) -> ScrapeBody {
+    /// Charges `text` to `memory`. A scrape must show a shortage, so it never waits.
+    pub(crate) fn into_body(self, text: String, mut memory: BytePermit) -> ScrapeBody {
+        memory.cover(text.len());
         self.peer.connections.table.lock().set(self.peer.id, Activity::Sending);
-        ScrapeBody { text, _permit: self }
+        ScrapeBody { text, _permit: self, _memory: memory }
     }
 }
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::{Caller, ListenerId, Session, SessionFactory};
 use highwater_config::BrokerSettings;
-use highwater_env::Clock;
+use highwater_env::{Clock, Pool};
 
 use super::connections::Peer;
 use super::exposition::{self, CoordinatorStats, ScrapeState};
@@ -95,7 +95,8 @@ async fn metrics(
     // The text is large with many partitions and groups. The job owns the permit, because it cannot
     // be cancelled.
     let body = off_thread(move || {
-        permit.into_body(exposition::text(&session, &state, &coordinator_stats))
+        let text = exposition::text(&session, &state, &coordinator_stats);
+        permit.into_body(text, session.memory_pool(Pool::Responses).empty_permit())
     })
     .await;
     (content_type, Bytes::from_owner(body)).into_response()

@@ -39,6 +39,7 @@ impl Broker {
         );
         let (code, error) = run_failing(&Vec::from_iter(words.split(' ')));
         assert_eq!(code, Some(1), "{error}");
+        assert!(error.contains("highwater.disk.floor.bytes"), "{error}");
     }
 
     fn get(&self, path: &str) -> String {
@@ -101,6 +102,20 @@ fn a_deleted_topic_and_a_lowered_retention_free_their_space_at_once() {
         }
         let log = broker.0.stop_and_read_log();
         assert_eq!(log.matches("no longer short of space").count(), 2, "{log}");
+    });
+}
+
+#[test]
+fn a_size_limit_frees_space_also_in_a_topic_that_was_not_used_since_the_restart() {
+    on_small_volumes(|volume| {
+        let mut broker = Broker::start(&volume, "info");
+        broker.fill("runaway");
+        broker.0.stop_and_read_log();
+        let broker = Broker::start(&volume, "error");
+        broker.await_readiness(|report| report.contains("topics: runaway ("));
+        broker.run("topic alter runaway --set retention.bytes=1", "");
+        broker.await_readiness(|report| !report.contains("log directory"));
+        broker.run("produce orders", "a\n");
     });
 }
 

@@ -28,7 +28,7 @@ const RESIDENT_BYTES_MAX: u64 = 192 << 20;
 const ADDRESS_SPACE_KIB: u64 = 3 << 19;
 
 const TOPICS: usize = 18;
-const PARTITIONS: i32 = 500;
+const PARTITIONS: i32 = 125;
 const ROUNDS: usize = 1;
 const PEERS: usize = 24;
 
@@ -96,7 +96,7 @@ fn join(group: usize, bytes: usize) -> Vec<u8> {
 }
 
 fn commit(group: usize, topic: usize) -> Vec<u8> {
-    let offsets = offsets_with(PARTITIONS, &"m".repeat(1_000));
+    let offsets = offsets_with(PARTITIONS, &"m".repeat(4_000));
     let group = format!("offsets-{group}");
     let topic = format!("topic-{topic}");
     frame(8, 6, false, &commit_request(&group, &topic, offsets))

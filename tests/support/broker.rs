@@ -463,3 +463,8 @@ fn delete(broker: &Broker, name: &str) {
     }
     broker.background.apply_image();
 }
+
+/// Lets a test of another pool have more partitions than its small budget allows.
+pub fn exempt_metadata(broker: &Broker) {
+    broker.metadata.limit_size(&ByteBudget::new(usize::MAX), |_| true);
+}

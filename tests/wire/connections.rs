@@ -37,7 +37,10 @@ async fn connections_beyond_max_connections_wait() {
     assert!(ping(&mut first).await);
     let mut second = Peer::connect(broker.address).await;
     second.send_frame(&request(api(API_VERSIONS), 0, 1, &[])).await;
-    assert!(ping(&mut first).await);
+    while broker.broker().health.warnings().is_empty() {
+        assert!(ping(&mut first).await);
+    }
+    assert!(broker.broker().health.notes_summary().unwrap().contains("max.connections"));
     drop(first);
     assert!(second.frame().await.is_some());
     broker.stop().await;

@@ -192,7 +192,7 @@ async fn session_state_of_a_deleted_topic_does_not_apply_to_a_recreated_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_get_no_session_once_the_session_pool_is_full() {
-    const BUDGET_BYTES: usize = 24 << 20;
+    const BUDGET_BYTES: usize = 16 << 20;
     if !is_isolated() {
         return;
     }
@@ -212,7 +212,7 @@ async fn clients_get_no_session_once_the_session_pool_is_full() {
     }
     assert_eq!(ids.last(), Some(&0));
     let held = live_bytes().saturating_sub(before);
-    assert!(held <= BUDGET_BYTES / 8, "{held} bytes");
+    assert!(held <= BUDGET_BYTES / 4, "{held} bytes");
     session.broker.stop().await;
 }
 

@@ -65,6 +65,7 @@ mod refused_batches;
 mod removed_versions;
 mod replay;
 mod request_memory;
+mod resident_memory;
 mod response_memory;
 mod sasl;
 mod scheduling;

@@ -28,7 +28,7 @@ const GROUP: i8 = 32;
 /// An error code and its message.
 type Verdict = (i16, Option<StrBytes>);
 
-/// The budget has room for about 8,000 partitions.
+/// The budget has room for about 160 partitions.
 async fn start() -> Session {
     let settings = [
         ("highwater.memory.bytes", "2MiB"),
@@ -64,7 +64,7 @@ async fn topics_over_the_limit_violate_the_policy() {
     let create = async |number: usize, validate_only: bool| {
         let topic = CreatableTopic::default()
             .with_name(topic_name(&format!("t{number}")))
-            .with_num_partitions(3_000)
+            .with_num_partitions(60)
             .with_replication_factor(1);
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic])
@@ -86,7 +86,7 @@ async fn the_added_partitions_of_one_request_count_together() {
             if name == "second" { &[("highwater.delivery.mode", "schedule")][..] } else { &[] };
         session.create(name, 1, mode).await;
         let topic = CreatePartitionsTopic::default().with_name(topic_name(name));
-        topics.push(topic.with_count(4_500).with_assignments(None));
+        topics.push(topic.with_count(90).with_assignments(None));
     }
     let second = ConfigResource::Topic(TopicName::new("second").unwrap());
     let configs = session.broker.broker().metadata.image().overrides(&second);

@@ -23,6 +23,7 @@ use crate::calls::Session;
 use crate::member::text;
 use crate::peer::{Peer, framed, request};
 use crate::pipelining::topic_name;
+use crate::support::broker::exempt_metadata;
 use crate::support::isolation::is_isolated;
 use crate::synthetic::layout;
 use crate::transactional::Producer;
@@ -188,6 +189,7 @@ async fn with_large_state(memory_bytes: usize) -> Session {
         settings.memory_bytes = memory_bytes
     });
     let mut session = Session::with(broker.await).await;
+    exempt_metadata(session.broker.broker());
     session.create(LARGE, 200, &[]).await;
     commit(&mut session, LARGE, 20, 4_000).await;
     session

@@ -13,6 +13,7 @@ use crate::connections::ping;
 use crate::member::text;
 use crate::peer::{Peer, api, encoded, request};
 use crate::pipelining::{create_topic_of, topic_name};
+use crate::support::broker::exempt_metadata;
 
 const METADATA: i16 = 3;
 const METADATA_VERSION: i16 = 12;
@@ -35,6 +36,7 @@ fn metadata_for_all_topics() -> Vec<u8> {
 
 async fn broker_with_many_partitions() -> TestBroker {
     let broker = TestBroker::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
+    exempt_metadata(broker.broker());
     let mut peer = Peer::connect(broker.address).await;
     for number in 0..TOPICS {
         create_topic_of(&mut peer, &format!("topic-{number}"), PARTITIONS).await;

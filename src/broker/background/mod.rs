@@ -4,6 +4,7 @@
 //!   expiry.
 //! - `retention` is the job that deletes old segments.
 //! - `space` is the job that watches a log directory which is short of space.
+//! - `memory` reports the pools of the memory budget that stop work.
 //! - `journal_checkpoints` frees the space of the write-ahead journals.
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
@@ -14,6 +15,7 @@
 mod cleaner;
 mod housekeeping;
 mod journal_checkpoints;
+mod memory;
 pub(super) mod moves;
 mod producer_eviction;
 mod retention;
@@ -33,6 +35,7 @@ use highwater_observe::{Metrics, error};
 use parking_lot::{Mutex, RwLock};
 
 use self::cleaner::{Cleaner, CleanerShared};
+use self::memory::MemoryWatch;
 use self::moves::{MoverShared, Moves};
 use self::schedules::Schedules;
 use self::tiering::{Task, TieringThreads};
@@ -54,6 +57,7 @@ pub struct Background {
     metrics: Arc<Metrics>,
     shutdown: Shutdown,
     pub(super) cleaner: Cleaner,
+    memory_watch: MemoryWatch,
     moves: Arc<Moves>,
     schedules: Arc<Schedules>,
     /// `None` without an object store.
@@ -103,6 +107,7 @@ impl Background {
             metrics,
             shutdown,
             cleaner,
+            memory_watch: MemoryWatch::new(context),
             moves,
             schedules: Schedules::new(context),
             tiering,
@@ -120,6 +125,7 @@ impl Background {
             self.purge_checkpoints(directory);
         }
         self.watch_producer_memory();
+        self.memory_watch.start();
         self.schedules.start_all();
         self.start_housekeeping();
         self.start_journal_checkpoints();
@@ -228,4 +234,8 @@ impl Background {
         let delay_ms = self.dynamic_config.get().topic_defaults.file_delete_delay_ms;
         self.scheduler.schedule(delay_ms, Job::SweepStore);
     }
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

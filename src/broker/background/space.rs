@@ -8,7 +8,7 @@ use std::sync::Arc;
 use highwater_observe::{info, warn};
 use highwater_types::TopicName;
 
-use super::Background;
+use super::{Background, mebibytes};
 use crate::log_dir::{LogDir, SpaceLevel, SpaceReport};
 use crate::scheduler::Job;
 
@@ -109,8 +109,4 @@ fn describe(report: &SpaceReport) -> String {
         "{free} is free, and {consequence}; largest topics: {topics}; delete records with \
          `highwater topic trim`, or grow the volume"
     )
-}
-
-fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

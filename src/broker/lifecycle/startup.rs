@@ -88,7 +88,7 @@ impl Broker {
         cluster: Option<(Arc<dyn Persistence>, Arc<Peers>)>,
     ) -> Result<Opened, OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
-        args.metadata.limit_size(args.settings.memory_bytes, is_internal);
+        args.metadata.limit_size(&args.budget, is_internal);
         if let Some(authorizer) = Authorizer::configured(&args.settings) {
             args.metadata.publish_acls_to(authorizer);
         }

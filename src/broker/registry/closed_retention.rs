@@ -52,6 +52,12 @@ impl ClosedPartition {
     }
 }
 
+/// A limit of -1 is none.
+pub(super) fn retains_less(new: &TopicSettings, old: &TopicSettings) -> bool {
+    new.retention_ms.cast_unsigned() < old.retention_ms.cast_unsigned()
+        || new.retention_bytes.cast_unsigned() < old.retention_bytes.cast_unsigned()
+}
+
 /// True if the previous run has stopped before it had removed the files of deleted records.
 fn has_deleted_records(files: &dyn FileSystem, directory: &LogDir, name: &TopicPartition) -> bool {
     let start = directory.checkpoint_entry(Checkpoint::LogStart, name).unwrap_or(Offset::ZERO);

@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 
 use highwater_config::{
     BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering,
-    TopicSettings, adjust_for_lowered_delay, mirror,
+    adjust_for_lowered_delay, mirror,
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
@@ -450,6 +450,10 @@ impl PartitionRegistry {
                     self.refresh(topic, &partitions);
                     names.for_each(|name| self.forget_checks(&name));
                 }
+                // Its former retention is not known, and may have been lowered to free space.
+                (Some(_), None) if self.directories().iter().any(|dir| dir.is_short_of_space()) => {
+                    self.scheduler.schedule(0, Job::RetentionOfTopic(topic.id));
+                }
                 (Some(_), None) => {}
                 (None, Some(partitions)) => self.remove(&partitions),
                 (None, None) => self.remove_unused(topic.id, names.collect()),
@@ -572,8 +576,8 @@ impl PartitionRegistry {
             || policy.valid_until != current.valid_until
         {
             // A promoted topic keeps its records until the next pass, like any other.
-            let is_lowered =
-                !current.is_read_only && retains_less(&policy.settings, &current.settings);
+            let is_lowered = !current.is_read_only
+                && closed_retention::retains_less(&policy.settings, &current.settings);
             partitions.set_policy(policy);
             self.topics_changed.notify_waiters();
             if is_lowered {
@@ -581,12 +585,6 @@ impl PartitionRegistry {
             }
         }
     }
-}
-
-/// A limit of -1 is none.
-fn retains_less(new: &TopicSettings, old: &TopicSettings) -> bool {
-    new.retention_ms.cast_unsigned() < old.retention_ms.cast_unsigned()
-        || new.retention_bytes.cast_unsigned() < old.retention_bytes.cast_unsigned()
 }
 
 impl Drop for PartitionRegistry {

@@ -38,7 +38,7 @@ use std::time::Duration;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{ByteBudget, BytePermit, Env, Pool, Shutdown};
 use highwater_metadata::MetadataStore;
-use highwater_observe::{Health, LogInterval, Metrics, warn};
+use highwater_observe::{Health, Metrics};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -89,7 +89,6 @@ pub(super) struct ShareDelivery {
     /// The pool for sessions and share-partitions.
     memory: Arc<ByteBudget>,
     next_search_for_room: Mutex<Duration>,
-    memory_warning: LogInterval<60>,
     metrics: Arc<Metrics>,
     health: Arc<Health>,
     shutdown: Shutdown,
@@ -130,7 +129,6 @@ impl ShareDelivery {
             dead_letters: Arc::clone(dead_letters),
             memory: budget.pool(Pool::ShareDelivery),
             next_search_for_room: Mutex::default(),
-            memory_warning: LogInterval::new(),
             health: Arc::clone(&context.health),
             metrics,
             shutdown,
@@ -229,11 +227,8 @@ impl ShareDelivery {
         for partition in self.all_groups().iter().flat_map(|group| group.loaded_partitions()) {
             has_freed |= partition.unload_if_unused();
         }
-        if !has_freed && self.memory_warning.is_due(now.as_secs()) {
-            warn!(
-                limit_bytes = self.memory.limit_bytes(),
-                "the memory pool share_delivery is full: further share sessions and partitions must wait; raise highwater.memory.bytes"
-            );
+        if !has_freed {
+            self.memory.report_refusal();
         }
         has_freed
     }

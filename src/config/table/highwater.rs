@@ -66,8 +66,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The log level (error, warn, info, debug or trace) or a filter such as info,highwater::log=debug. RUST_LOG takes precedence. IncrementalAlterConfigs on the broker loggers changes levels until the next restart.";
     "highwater.lost.directory.ids": List = "", ANY, Low, read_only, supported
         => "The ids of log directories that are lost for good. A partition that was moved or restored from one of them is then served without the records that were only there.";
-    "highwater.memory.bytes": Bytes = "256MiB", at_least(1048576), High, read_only, supported
-        => "The memory budget for everything that grows with client load: request frames, decompression, tail caches, in-flight responses and coordinator state. Under a cgroup memory limit it is capped at three eighths of the limit, because code, stacks and heap fragmentation are not counted.";
+    "highwater.memory.bytes": Bytes = "1GiB", at_least(1048576), High, read_only, supported
+        => "The memory budget for everything that grows with load: requests, responses, caches, metadata, and the state of groups and producers. Memory is taken only when it is used. The resident size is at most twice the budget plus 16 MiB. On Linux, the budget is lowered until that fits into the container or machine.";
     "highwater.metrics.client.series.max": Int = "50000", at_least(0), Low, read_only, supported
         => "The maximum number of series that clients have pushed (KIP-714) which the broker keeps. Further data points are dropped and counted in highwater_telemetry_dropped_points_total.";
     "highwater.metrics.group.series.max": Int = "100000", at_least(0), Low, read_only, supported

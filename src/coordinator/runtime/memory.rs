@@ -23,26 +23,26 @@ const RESERVE_DIVISOR: usize = 16;
 /// State that never expires leaves the pool's limit divided by this to consumer groups.
 const HEADROOM_DIVISOR: usize = 8;
 
-/// One record may take the pool's limit divided by this, because it is copied twice on its way to
-/// the log.
-const RECORD_DIVISOR: usize = 4;
+/// One record may take the budget divided by this. It is copied twice on its way to the log.
+const RECORD_DIVISOR: usize = 8;
+
+/// Idle groups keep their offsets while all groups take at most the budget divided by this. The
+/// pool's limit would not do, because a passing peak of another pool lowers it.
+const IDLE_OFFSETS_DIVISOR: usize = 4;
 
 /// The memory used by all coordinators of a broker.
 #[derive(Debug)]
 pub struct StateMemory {
     budget: Arc<ByteBudget>,
-    limit_bytes: usize,
+    pool: Arc<ByteBudget>,
     /// The total of all shards. Updated while `permit` is locked.
     bytes: AtomicUsize,
     /// The part of `bytes` used by the transaction coordinator.
     transaction_bytes: AtomicUsize,
-    /// Covers `bytes` only up to the pool's limit, so that state loaded beyond the limit does not
-    /// block requests, including those that delete groups.
     permit: Mutex<BytePermit>,
     pressure: Notify,
     evictions: Counter,
     eviction_warning: LogInterval<60>,
-    rejection_warning: LogInterval<60>,
 }
 
 impl StateMemory {
@@ -51,14 +51,13 @@ impl StateMemory {
         let pool = budget.pool(Pool::Coordinators);
         Arc::new(Self {
             budget,
-            limit_bytes: pool.limit_bytes(),
             bytes: AtomicUsize::new(0),
             transaction_bytes: AtomicUsize::new(0),
-            permit: Mutex::new(pool.try_take(0).expect("an empty permit is always available")),
+            permit: Mutex::new(pool.empty_permit()),
+            pool,
             pressure: Notify::new(),
             evictions: Counter::default(),
             eviction_warning: LogInterval::new(),
-            rejection_warning: LogInterval::new(),
         })
     }
 
@@ -86,18 +85,18 @@ impl StateMemory {
             CoordinatorOf::Groups => all.saturating_sub(transactions),
         };
         self.budget.used_bytes() < self.budget.limit_bytes()
-            && (all < self.limit_bytes || own < self.reserve_bytes())
+            && (all < self.pool.limit_bytes() || own < self.reserve_bytes())
     }
 
     pub(super) fn has_room_for(&self, growth: Growth) -> bool {
         let Growth::Lasting(bytes) = growth else { return true };
-        self.group_bytes().saturating_add(bytes)
-            <= self.limit_bytes - self.limit_bytes / HEADROOM_DIVISOR
+        let limit_bytes = self.pool.limit_bytes();
+        self.group_bytes().saturating_add(bytes) <= limit_bytes - limit_bytes / HEADROOM_DIVISOR
     }
 
-    /// True while groups take at most half of the pool, so that offsets need not expire.
+    /// True while groups take so little memory that offsets need not expire.
     pub fn has_room_for_idle_offsets(&self) -> bool {
-        self.group_bytes() <= self.limit_bytes / 2
+        self.group_bytes() <= self.budget.limit_bytes() / IDLE_OFFSETS_DIVISOR
     }
 
     /// Leaves out the transactional ids, because idle ones can be evicted.
@@ -108,7 +107,7 @@ impl StateMemory {
     /// True if the pool is nearly full and transactional ids take enough of it to be worth
     /// evicting.
     pub(super) fn needs_eviction(&self) -> bool {
-        self.bytes() > self.limit_bytes - self.reserve_bytes()
+        self.bytes() + self.reserve_bytes() > self.pool.limit_bytes()
             && self.transaction_bytes.load(Ordering::Relaxed) > self.reserve_bytes() / 2
     }
 
@@ -121,7 +120,7 @@ impl StateMemory {
 
     /// The largest record that the budget can afford to encode.
     pub(super) fn record_bytes_max(&self) -> usize {
-        self.limit_bytes / RECORD_DIVISOR
+        self.budget.limit_bytes() / RECORD_DIVISOR
     }
 
     /// The most memory that the response about one group may use.
@@ -134,21 +133,14 @@ impl StateMemory {
         if count > 0 && self.eviction_warning.is_due(now.as_secs()) {
             warn!(
                 total = self.evictions.get(),
-                limit_bytes = self.limit_bytes,
+                limit_bytes = self.pool.limit_bytes(),
                 "coordinator memory is nearly full: expiring the longest-idle transactional ids before transactional.id.expiration.ms; raise highwater.memory.bytes to keep them"
             );
         }
     }
 
-    pub(super) fn report_rejection(&self, coordinator: &str, now: Duration) {
-        if self.rejection_warning.is_due(now.as_secs()) {
-            warn!(
-                coordinator,
-                bytes = self.bytes(),
-                limit_bytes = self.limit_bytes,
-                "coordinator memory is full: rejecting new groups, members, offsets and transactional ids with COORDINATOR_NOT_AVAILABLE and postponing larger assignments; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
-            );
-        }
+    pub(super) fn report_rejection(&self) {
+        self.pool.report_refusal();
     }
 
     /// Creates the share of one shard, initially empty. Its size is published in `published`.
@@ -166,7 +158,7 @@ impl StateMemory {
     }
 
     fn reserve_bytes(&self) -> usize {
-        self.limit_bytes / RESERVE_DIVISOR
+        self.pool.limit_bytes() / RESERVE_DIVISOR
     }
 
     fn change(&self, coordinator: CoordinatorOf, from: usize, to: usize) {
@@ -179,7 +171,7 @@ impl StateMemory {
         if coordinator == CoordinatorOf::Transactions {
             update(&self.transaction_bytes);
         }
-        permit.resize(self.bytes().min(self.limit_bytes));
+        permit.cover(self.bytes());
         drop(permit);
         if self.needs_eviction() {
             self.pressure.notify_one();
@@ -222,10 +214,11 @@ mod tests {
 
     #[test]
     fn one_coordinator_filling_the_pool_does_not_starve_the_other() {
-        let memory = StateMemory::new(ByteBudget::new(3_200));
+        let memory = StateMemory::new(ByteBudget::new(2_442));
+        assert_eq!(memory.pool.limit_bytes(), 1_602);
         let mut groups = memory.share(Groups, &Arc::default());
         let mut transactions = memory.share(Transactions, &Arc::default());
-        groups.set(1_600);
+        groups.set(1_602);
         transactions.set(50);
         assert!(!memory.may_grow(Groups) && memory.may_grow(Transactions));
         assert!(!memory.needs_eviction(), "a few ids are not evicted for a flood of groups");
@@ -233,7 +226,7 @@ mod tests {
         assert!(memory.needs_eviction() && !memory.may_grow(Transactions));
         groups.set(0);
         assert!(!memory.needs_eviction());
-        transactions.set(1_600);
+        transactions.set(1_602);
         assert!(memory.may_grow(Groups) && memory.needs_eviction());
     }
 
@@ -251,8 +244,8 @@ mod tests {
         other.set(70);
         assert_eq!(
             (memory.bytes(), budget.used_bytes()),
-            (100, 50),
-            "half of the budget is left for requests"
+            (100, 66),
+            "a third of the budget is left for requests and other state"
         );
         assert!(!memory.may_grow(Groups));
         assert_eq!(published[1].load(Ordering::Relaxed), 70);

@@ -178,7 +178,7 @@ impl<M: Machine> Shard<M> {
             return true;
         }
         metrics.coordinator_refusals.of(*coordinates).increment();
-        memory.report_rejection(self.coordinator_name(), self.now().monotonic);
+        memory.report_rejection();
         false
     }
 

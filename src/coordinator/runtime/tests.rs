@@ -422,7 +422,7 @@ async fn close_fails_pending_and_new_commands() {
 
 #[tokio::test]
 async fn full_memory_pool_rejects_only_commands_that_grow_the_state() {
-    let budget = ByteBudget::new(20);
+    let budget = ByteBudget::new(16);
     let memory = StateMemory::new(Arc::clone(&budget));
     let log = MemoryLog::new(false);
     let metrics = Arc::default();
@@ -436,7 +436,7 @@ async fn full_memory_pool_rejects_only_commands_that_grow_the_state() {
     assert_eq!(refused.await, Err(CallError::NoMemory));
     assert_eq!(coordinator.call(SHARD, Command::All).await.unwrap(), ["1234567", "890"]);
     assert_eq!(metrics.coordinator_refusals.of(CoordinatorOf::Groups).get(), 1);
-    assert_eq!(budget.used_bytes(), 10);
+    assert_eq!(budget.used_bytes(), 9);
 }
 
 #[tokio::test]

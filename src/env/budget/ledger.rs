@@ -13,12 +13,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Bound, Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::borrowing_limit;
 use super::pool::{Pool, Role};
 
 /// Small requests that overtake a waiter may together hold `1 / EXPRESS_SHARE` of their pool.
@@ -29,6 +30,9 @@ const SMALL_SHARE: usize = 64;
 
 /// `1 / REQUESTS_RESERVE_SHARE` of the budget is never given to long-lived state and caches.
 const REQUESTS_RESERVE_SHARE: usize = 8;
+
+/// The budget's use is reviewed whenever it has grown by about `1 / REVIEW_SHARE` of the limit.
+const REVIEW_SHARE: usize = 8;
 
 const POOLS: usize = Pool::ALL.len();
 
@@ -41,6 +45,7 @@ pub(super) struct Ledger {
     used_bytes: AtomicUsize,
     used_by_pool: [AtomicUsize; POOLS],
     waiters: [AtomicUsize; POOLS],
+    refusals: [AtomicU64; POOLS],
     is_exhausted: AtomicBool,
     /// Set while the queues are locked or have a waiter.
     needs_lock: AtomicBool,
@@ -49,6 +54,8 @@ pub(super) struct Ledger {
     enqueued: Notify,
     /// Notified when the whole budget is too full for a request that does not wait.
     refused: Notify,
+    /// Notified when a refusal is reported, or the use grows noticeably.
+    review: Notify,
 }
 
 /// The bytes held by one permit.
@@ -95,16 +102,22 @@ impl Ledger {
             used_bytes: AtomicUsize::new(0),
             used_by_pool: Default::default(),
             waiters: Default::default(),
+            refusals: Default::default(),
             is_exhausted: AtomicBool::new(false),
             needs_lock: AtomicBool::new(false),
             queues: Mutex::default(),
             enqueued: Notify::new(),
             refused: Notify::new(),
+            review: Notify::new(),
         }
     }
 
-    pub(super) fn limit_bytes(&self) -> usize {
-        self.limit_bytes
+    pub(super) fn limit_of(&self, pool: Pool) -> usize {
+        if let Some(divisor) = pool.divisor() {
+            return self.limit_bytes / divisor;
+        }
+        let others_bytes = self.used_as(Role::State).saturating_sub(self.used_by(pool));
+        borrowing_limit(self.long_lived_limit(), others_bytes)
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -140,6 +153,23 @@ impl Ledger {
     pub(super) async fn wait_for_shortage(&self) {
         tokio::select! {
             () = self.refused.notified() => {}
+            () = self.wait_for_waiter() => {}
+        }
+    }
+
+    pub(super) fn refusals(&self, pool: Pool) -> u64 {
+        self.refusals[pool as usize].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn report_refusal(&self, pool: Pool) {
+        self.refusals[pool as usize].fetch_add(1, Ordering::Relaxed);
+        self.review.notify_one();
+    }
+
+    pub(super) async fn wait_for_review(&self) {
+        tokio::select! {
+            biased;
+            () = self.review.notified() => {}
             () = self.wait_for_waiter() => {}
         }
     }
@@ -284,7 +314,7 @@ impl Ledger {
     }
 
     fn admits_first(&self, pool: Pool, first: Protected) -> bool {
-        let limit = pool.limit_bytes(self.limit_bytes);
+        let limit = self.limit_of(pool);
         // The express share does not count here; otherwise a waiter for the whole pool would
         // starve.
         let express = first.overtaken_bytes.min(limit / EXPRESS_SHARE);
@@ -296,7 +326,7 @@ impl Ledger {
 
     /// Adds `bytes` to `grant` if they fit and the protected waiter, if any, does not need them.
     fn admit_later(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) -> bool {
-        let limit = pool.limit_bytes(self.limit_bytes);
+        let limit = self.limit_of(pool);
         let must_yield = pool.role() == Role::Cache && self.is_exhausted();
         if must_yield || !self.fits_pool(pool, bytes) || !self.fits_budget(pool, bytes) {
             return false;
@@ -316,7 +346,7 @@ impl Ledger {
     }
 
     fn fits_pool(&self, pool: Pool, bytes: usize) -> bool {
-        self.used_by(pool).saturating_add(bytes) <= pool.limit_bytes(self.limit_bytes)
+        self.used_by(pool).saturating_add(bytes) <= self.limit_of(pool)
     }
 
     fn fits_budget(&self, pool: Pool, bytes: usize) -> bool {
@@ -328,7 +358,7 @@ impl Ledger {
 
     /// Returns the most memory that a waiter of `pool` can ever be granted.
     fn capacity(&self, pool: Pool) -> usize {
-        let limit = pool.limit_bytes(self.limit_bytes);
+        let limit = self.limit_of(pool);
         match pool.role() {
             Role::Transient => {
                 limit.min(self.limit_bytes.saturating_sub(self.used_as(Role::State)))
@@ -352,8 +382,13 @@ impl Ledger {
 
     fn charge(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
         self.used_by_pool[pool as usize].fetch_add(bytes, Ordering::SeqCst);
-        self.used_bytes.fetch_add(bytes, Ordering::SeqCst);
+        let before = self.used_bytes.fetch_add(bytes, Ordering::SeqCst);
         grant.bytes += bytes;
+        // The highest bit that differs shows whether a multiple of the step has been passed.
+        let step = (self.limit_bytes / REVIEW_SHARE).next_power_of_two();
+        if (before ^ before.wrapping_add(bytes)) >= step {
+            self.review.notify_one();
+        }
     }
 
     fn discharge(&self, pool: Pool, grant: &mut Grant, bytes: usize) {

@@ -41,11 +41,13 @@ pub enum Pool {
     Telemetry,
     /// The responses of a mirror's source, and the mirror's state of each partition.
     Mirror,
+    /// Topics, partitions with their logs, configs, ACLs, quotas and users.
+    Metadata,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -65,6 +67,7 @@ impl Pool {
         Self::RemoteStorage,
         Self::Telemetry,
         Self::Mirror,
+        Self::Metadata,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -89,25 +92,20 @@ impl Pool {
             Self::RemoteStorage => "remote_storage",
             Self::Telemetry => "telemetry",
             Self::Mirror => "mirror",
+            Self::Metadata => "metadata",
         }
     }
 
-    /// Returns this pool's limit within a budget of `budget_bytes`.
-    pub(super) fn limit_bytes(self, budget_bytes: usize) -> usize {
+    /// Returns the divisor of the budget that gives this pool's limit. A pool without one holds
+    /// state that clients cannot do without, and borrows what the others leave.
+    pub(super) fn divisor(self) -> Option<usize> {
         match self {
-            Self::Requests => budget_bytes,
-            Self::DecodedRequests | Self::Coordinators | Self::Decompression | Self::Tls => {
-                budget_bytes / 2
-            }
-            Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
-                budget_bytes / 4
-            }
-            Self::Schedules | Self::Schemas | Self::RemoteStorage | Self::Mirror => {
-                budget_bytes / 4
-            }
-            Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
-            Self::Logins | Self::Journal | Self::Telemetry => budget_bytes / 16,
-            Self::Quotas => budget_bytes / 32,
+            Self::Requests => Some(1),
+            Self::DecodedRequests | Self::Decompression | Self::Tls => Some(2),
+            Self::Responses | Self::TailCache | Self::Cleaner | Self::FetchSessions => Some(4),
+            Self::Schedules | Self::Schemas | Self::RemoteStorage | Self::Mirror => Some(4),
+            Self::Logins | Self::Journal | Self::Telemetry | Self::Quotas => Some(16),
+            Self::Metadata | Self::Coordinators | Self::ProducerState | Self::ShareDelivery => None,
         }
     }
 
@@ -118,7 +116,7 @@ impl Pool {
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
             Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,
-            Self::Journal | Self::RemoteStorage | Self::Telemetry => Role::State,
+            Self::Journal | Self::RemoteStorage | Self::Telemetry | Self::Metadata => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

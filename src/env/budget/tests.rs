@@ -132,6 +132,33 @@ fn state_and_caches_together_leave_an_eighth_to_requests() {
 }
 
 #[test]
+fn state_borrows_what_the_others_leave_and_never_locks_them_out() {
+    let budget = ByteBudget::new(8_000);
+    let fill = |pool| std::iter::from_fn(|| budget.pool(pool).try_take(1)).collect::<Vec<_>>();
+    let pools = [Pool::ProducerState, Pool::Coordinators, Pool::Metadata, Pool::ShareDelivery];
+    for first in pools {
+        let held = fill(first);
+        assert_eq!(held.len(), 7_000 / 4 * 3, "{first:?}");
+        let others = pools.into_iter().filter(|pool| *pool != first).map(fill);
+        assert!(others.collect::<Vec<_>>().iter().all(|permits| !permits.is_empty()));
+    }
+}
+
+#[test]
+fn stored_state_above_its_limit_leaves_memory_to_requests_and_to_other_state() {
+    let budget = ByteBudget::new(8_000);
+    let mut stored = budget.pool(Pool::Metadata).empty_permit();
+    stored.cover(1_000_000);
+    let charged = stored.bytes();
+    let _producers = budget.pool(Pool::ProducerState).try_take(1_000).expect("left over");
+    assert!(budget.try_take(1_000).is_some());
+    stored.cover(999_999);
+    assert_eq!(stored.bytes(), charged, "a lower limit frees no memory");
+    stored.cover(10);
+    assert_eq!(stored.bytes(), 10);
+}
+
+#[test]
 fn caches_do_not_grow_while_the_budget_is_exhausted() {
     let budget = ByteBudget::new(1_000);
     let _held = budget.try_take(600).expect("free");

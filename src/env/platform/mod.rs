@@ -178,7 +178,7 @@ pub(super) trait Platform {
         None
     }
 
-    /// The hard memory limit of the container that the process runs in.
+    /// The lowest hard limit on the memory of the process.
     fn memory_limit(&self) -> Option<u64> {
         None
     }
@@ -186,8 +186,8 @@ pub(super) trait Platform {
     /// Best effort.
     fn prefer_huge_pages(&self, _map: &memmap2::MmapMut) {}
 
-    /// Makes the allocator retain little free memory.
-    fn limit_allocator(&self) {}
+    /// Limits the allocator's arenas, and the free memory that each retains.
+    fn limit_allocator(&self, _arenas: i32, _free_bytes: i32) {}
 
     /// Returns the allocator's free pages to the system.
     fn trim_heap(&self) {}

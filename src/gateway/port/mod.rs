@@ -24,7 +24,10 @@ use self::connection::Server;
 use crate::tasks::Tasks;
 
 /// At most one connection is allowed per this many bytes of the memory budget.
-const BUDGET_BYTES_PER_CONNECTION: usize = 256 * 1024;
+const BUDGET_BYTES_PER_CONNECTION: usize = 1024 * 1024;
+
+/// The connections that even the smallest budget allows.
+const CONNECTIONS_MIN: usize = 32;
 
 /// The forwarded connections that wait for the accept loop. The sender of a further one retries.
 const FORWARDED_BACKLOG: usize = 128;
@@ -101,7 +104,8 @@ async fn accept_all(listener: ListeningSocket, server: Arc<Server>, tasks: Tasks
     let context = &server.context;
     let clock = server.context.sessions.clock();
     let configured = context.layers().size("highwater.gateway.connections.max");
-    let limit = configured.min(context.settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION);
+    let affordable = context.settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION;
+    let limit = configured.min(affordable.max(CONNECTIONS_MIN));
     let served = Connections::new(limit, Arc::clone(clock));
     let port = async {
         loop {

@@ -334,6 +334,7 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
         ProduceError::SeveralProducers
         | ProduceError::Append(PartitionAppendError::ReadOnly(_))
         | ProduceError::Rejected(BatchRejection::OverOwnLimit(_)) => true,
+        ProduceError::Append(PartitionAppendError::Log(AppendError::NoRoom(_))) => true,
         _ => !record_errors(error).is_empty(),
     }
 }

@@ -3,7 +3,8 @@
 //! Kafka, lowering a limit closes no connection.
 //!
 //! Connections may use at most half of the process's file descriptors. The rest is reserved for
-//! files, because a log that cannot open its next segment is worse than a client that waits.
+//! files, because a log that cannot open its next segment is worse than a client that waits. Their
+//! number also follows the memory budget, because each holds some memory outside it.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,6 +13,12 @@ use std::sync::Arc;
 use highwater_broker::DynamicConfig;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+/// One connection is allowed for each this many bytes of the memory budget.
+const BUDGET_BYTES_PER_CONNECTION: usize = 32 * 1024;
+
+/// The connections that even the smallest budget allows.
+const CONNECTIONS_MIN: usize = 256;
 
 /// Counts connections.
 #[derive(Debug)]
@@ -41,6 +48,11 @@ pub enum LimitReached {
         "connection limit reached with {open} open, half of the open file limit (ulimit -n); new connections wait in the backlog"
     )]
     Descriptors { open: usize },
+    /// The memory budget allows no more.
+    #[error(
+        "connection limit reached with {open} open, one for each 32 KiB of highwater.memory.bytes; new connections wait in the backlog"
+    )]
+    Memory { open: usize },
 }
 
 /// Counts one connection against the limits until it is dropped.
@@ -59,11 +71,17 @@ impl ConnectionLimits {
 
     /// Returns why no connection can be accepted now, if that is so.
     pub fn limit_reached(&self) -> Option<LimitReached> {
-        let open = self.open.lock().total;
-        if open >= self.settings.get().max_connections {
+        self.limit_at(self.open.lock().total)
+    }
+
+    fn limit_at(&self, open: usize) -> Option<LimitReached> {
+        let settings = self.settings.get();
+        if open >= settings.max_connections {
             Some(LimitReached::Setting { open })
         } else if open >= self.descriptors_max {
             Some(LimitReached::Descriptors { open })
+        } else if open >= CONNECTIONS_MIN.max(settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION) {
+            Some(LimitReached::Memory { open })
         } else {
             None
         }
@@ -108,7 +126,7 @@ impl ConnectionLimits {
         let settings = self.settings.get();
         let own_limit = settings.max_connections_per_ip_overrides.get(&address).copied();
         let mut open = self.open.lock();
-        if open.total >= settings.max_connections.min(self.descriptors_max) {
+        if self.limit_at(open.total).is_some() {
             return AdmitOutcome::TooMany;
         }
         let from_address = open.per_address.get(&address).copied().unwrap_or(0);
@@ -195,6 +213,15 @@ mod tests {
         assert_eq!(limits.limit_reached(), Some(LimitReached::Descriptors { open: 2 }));
         drop(first);
         assert_eq!(limits.limit_reached(), None);
+    }
+
+    #[test]
+    fn the_memory_budget_limits_connections() {
+        let settings = BrokerSettings { memory_bytes: 32 << 20, ..BrokerSettings::default() };
+        let config = Arc::new(DynamicConfig::new(Arc::new(settings), &Image::default()));
+        let limits = ConnectionLimits::new(config, None);
+        assert_eq!(limits.limit_at(1_023), None);
+        assert_eq!(limits.limit_at(1_024), Some(LimitReached::Memory { open: 1_024 }));
     }
 
     #[tokio::test]

@@ -23,14 +23,14 @@ const LONG_POLLS_MAX: usize = 2;
 const IN_FLIGHT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The memory that those requests may hold outside the budget; one request may exceed it. More is
 /// taken from the budget in steps of this size.
-const UNCOUNTED_BYTES_MAX: usize = 128 * 1024;
+const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 /// The most that is taken like that. librdkafka sends a request for each partition, so thousands
 /// can wait for one write to an object store.
 const BORROWED_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The memory of any pending response: its entry, its future and its waiters.
 const PENDING_BYTES_MIN: usize = 2 * 1024;
 /// The entries that an empty queue keeps room for.
-const KEPT_ENTRIES: usize = UNCOUNTED_BYTES_MAX / PENDING_BYTES_MIN;
+const KEPT_ENTRIES: usize = 16;
 /// The maximum size of ready responses queued after a pending one; one response may exceed it.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
@@ -210,7 +210,7 @@ impl ResponseQueue {
         self.end.take_if(|_| self.effect.is_none()).map_or(progress, Progress::Close)
     }
 
-    fn handle_outcome(&mut self, request: Request, outcome: Outcome, outbox: &mut Outbox) {
+    fn handle_outcome(&mut self, mut request: Request, outcome: Outcome, outbox: &mut Outbox) {
         match outcome {
             // The hot path bypasses the empty queue.
             Outcome::Ready(response) if self.waiting.is_empty() => {
@@ -220,6 +220,7 @@ impl ResponseQueue {
             }
             Outcome::Ready(response) => {
                 self.ready_bytes += response.unaccounted_len();
+                request.uncounted_bytes = request.uncounted_bytes.max(response.unaccounted_len());
                 self.enqueue(request, QueuedResponse::Ready(response));
             }
             Outcome::Later(pending) => self.enqueue(request, QueuedResponse::Later(pending)),
@@ -241,7 +242,7 @@ impl ResponseQueue {
 
     /// Leaves half of the pool to the requests that cannot do without it.
     fn borrow_memory(&mut self) {
-        let bytes = self.borrowed.bytes() + UNCOUNTED_BYTES_MAX;
+        let bytes = self.uncounted_bytes / UNCOUNTED_BYTES_MAX * UNCOUNTED_BYTES_MAX;
         if bytes <= BORROWED_BYTES_MAX && self.pool.used_bytes() < self.pool.limit_bytes() / 2 {
             self.borrowed.try_grow(bytes);
         }

@@ -10,7 +10,7 @@ use dashmap::DashMap;
 use highwater_broker::session::{Caller, SessionFactory};
 use highwater_broker::{BoxFuture, Broker};
 use highwater_env::{ListeningSocket, Shutdown, descriptor_limit, spawn, spawn_blocking};
-use highwater_observe::{debug, warn};
+use highwater_observe::{Warning, debug, warn};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -162,6 +162,8 @@ impl Connections {
         loop {
             if let Some(full) = self.limits.limit_reached() {
                 self.rate_limited_log.not_accepting(Cause::ConnectionLimit, &full);
+                let subject = format!("listener {}", self.broker.settings.listeners[listener].name);
+                let _warning = Warning::new(&self.broker.health, subject, full.to_string());
                 self.limits.wait_for_slot().await;
             }
             match held.accept(socket).await {

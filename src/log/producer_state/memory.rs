@@ -48,7 +48,6 @@ pub struct ProducerMemory {
     /// Batches rejected because the pool was full.
     pub refused: Counter,
     eviction_warning: LogInterval<60>,
-    refusal_warning: LogInterval<60>,
 }
 
 impl fmt::Debug for ProducerMemory {
@@ -68,7 +67,6 @@ impl ProducerMemory {
             evicted: Counter::default(),
             refused: Counter::default(),
             eviction_warning: LogInterval::new(),
-            refusal_warning: LogInterval::new(),
         })
     }
 
@@ -113,15 +111,9 @@ impl ProducerMemory {
         }
     }
 
-    fn reject(&self, now: Seconds) -> io::Error {
+    fn reject(&self) -> io::Error {
         self.refused.increment();
-        if self.refusal_warning.is_due(now.into()) {
-            warn!(
-                limit_bytes = self.pool.limit_bytes(),
-                "producer state is at its memory limit: rejecting new producers with a retriable error until others \
-                 have been idle for a minute; reuse producers or raise highwater.memory.bytes"
-            );
-        }
+        self.pool.report_refusal();
         io::Error::new(io::ErrorKind::OutOfMemory, "producer state is at its memory limit")
     }
 
@@ -301,7 +293,7 @@ impl ProducerState {
             None => return Ok(()),
         }
         memory.check_pressure();
-        Err(memory.reject(now))
+        Err(memory.reject())
     }
 
     /// Resizes the permit to the table's current size.
@@ -324,9 +316,10 @@ impl ProducerState {
 
     /// A snapshot or the log may contain more producers than fit: those evicted before a crash, or
     /// all that a larger budget allowed. Recovery cannot reject any, so it evicts the oldest of
-    /// this log; above one and a half times the limit, also those that are not idle.
+    /// this log. Above 11/8 of the limit it has all that other state leaves, and also evicts those
+    /// that are not idle.
     fn trim_while_loading(&mut self, memory: &ProducerMemory, opened_at: Seconds) {
-        let protected_seconds = if memory.is_above_eighths(12) { 0 } else { PROTECTED_SECONDS };
+        let protected_seconds = if memory.is_above_eighths(11) { 0 } else { PROTECTED_SECONDS };
         let excess = memory.pool.used_bytes().saturating_sub(memory.pool.limit_bytes() / 4 * 3);
         let mut census = IdleCensus::new(opened_at, protected_seconds, excess);
         census.count(self);

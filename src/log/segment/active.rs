@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_config::TopicSettings;
-use highwater_env::File;
+use highwater_env::{ByteBudget, BytePermit, DiskSpace, File};
 use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::format::offset_index;
 use highwater_records::format::offset_index::OffsetEntry;
@@ -22,12 +22,20 @@ use super::{FileKind, LargestTimestamp, Segment};
 const PREALLOCATE_BYTES_MIN: u64 = 64 << 10;
 /// The largest preallocation step.
 const PREALLOCATE_BYTES_MAX: u64 = 32 << 20;
+/// Space is freed in whole segments, so one is rolled when it has taken the volume's size divided
+/// by this, and at least `VOLUME_SHARE_BYTES_MIN`.
+const VOLUME_DIVISOR: u64 = 32;
+const VOLUME_SHARE_BYTES_MIN: u64 = 1 << 20;
 /// Index entries are written once this many are pending: every 4 MiB of log with the default
 /// interval.
 const UNSAVED_ENTRIES_MAX: usize = 1024;
 /// Written index entries are dropped from memory at this count (96 KiB). Those of a whole 1 GiB
 /// segment would take 6 MiB per partition.
 const ENTRIES_IN_MEMORY_MAX: usize = 3 * UNSAVED_ENTRIES_MAX;
+/// Fewer entries than this count as a part of the partition's own memory.
+const UNCOUNTED_ENTRIES: usize = 16;
+/// The memory of an entry in both indexes. Their capacity doubles.
+const ENTRY_BYTES: usize = 24;
 
 /// The active segment, owned by the appender.
 #[derive(Debug)]
@@ -42,6 +50,8 @@ pub(crate) struct ActiveSegment {
     created: bool,
     preallocated_to: u64,
     preallocate_step: u64,
+    /// The size at which it has its share of the volume, once that has been measured.
+    volume_share_bytes: u64,
     bytes_since_entry: u64,
     /// Timestamp of the newest time index entry, −1 for none.
     last_time_entry: Timestamp,
@@ -55,6 +65,7 @@ pub(crate) struct ActiveSegment {
     /// A roll has begun and failed; see [`ActiveSegment::begin_roll`].
     is_rolling: bool,
     pub(crate) txn_index: TxnIndexWriter,
+    index_memory: Option<BytePermit>,
 }
 
 /// The initial state of a segment that becomes active.
@@ -129,6 +140,7 @@ impl ActiveSegment {
             created: state.created,
             preallocated_to: state.position,
             preallocate_step: PREALLOCATE_BYTES_MIN,
+            volume_share_bytes: u64::MAX,
             bytes_since_entry: 0,
             last_time_entry: state.last_time_entry,
             first_timestamp: None,
@@ -138,6 +150,7 @@ impl ActiveSegment {
             dirty: false,
             is_rolling: false,
             txn_index: TxnIndexWriter::default(),
+            index_memory: None,
         }
     }
 
@@ -192,7 +205,7 @@ impl ActiveSegment {
         }
         let segment_bytes = u64::try_from(settings.segment_bytes).unwrap_or(0);
         let is_full = self.position + incoming.size > segment_bytes || !self.can_index(incoming);
-        if is_full || self.is_rolling {
+        if is_full || self.is_rolling || self.position >= self.volume_share_bytes {
             return Ok(true);
         }
         Ok(self.index_is_full(settings)
@@ -253,8 +266,14 @@ impl ActiveSegment {
         if let Some(log) = &self.log {
             let from = self.preallocated_to.max(self.position);
             // A failure is not retried before the next step.
-            if self.segment.files.can_spare(to - from) {
-                let _ = log.reserve(from, to - from);
+            if let Ok(space) = self.segment.files.space() {
+                self.volume_share_bytes =
+                    VOLUME_SHARE_BYTES_MIN.max(space.total_bytes / VOLUME_DIVISOR);
+                // Many logs may do this at once, so it stops well above the floor.
+                let low_bytes = space.low_bytes(DiskSpace::DEFAULT_FLOOR_BYTES);
+                if space.usable_bytes >= to - from + low_bytes {
+                    let _ = log.reserve(from, to - from);
+                }
             }
             self.preallocated_to = to;
         }
@@ -353,17 +372,32 @@ impl ActiveSegment {
         self.save_times()
     }
 
-    /// If many index entries are in memory and all are written, switches to a [`Segment`] that
-    /// reads them from the files. Returns true if it did; the caller must then publish the new
-    /// segment.
+    /// Charges the index entries in memory to `budget`. Returns false if they do not fit.
+    #[inline]
+    pub(crate) fn charge_index(&mut self, budget: &Arc<ByteBudget>) -> bool {
+        let entries = self.segment.index.len_in_memory();
+        if entries < UNCOUNTED_ENTRIES {
+            return true;
+        }
+        let permit = self.index_memory.get_or_insert_with(|| budget.empty_permit());
+        permit.try_grow(entries.next_power_of_two() * ENTRY_BYTES)
+    }
+
+    pub(crate) fn has_many_entries_in_memory(&self) -> bool {
+        self.segment.index.len_in_memory() >= ENTRIES_IN_MEMORY_MAX
+    }
+
+    /// If all index entries are written, switches to a [`Segment`] that reads them from the files.
+    /// Returns true if it did; the caller must then publish the new segment.
     pub(crate) fn evict_saved_entries(&mut self) -> bool {
         let old = &self.segment;
-        if old.index.len_in_memory() < ENTRIES_IN_MEMORY_MAX || old.index.counts() != self.saved {
+        if old.index.counts() != self.saved {
             return false;
         }
         let index = Arc::new(SegmentIndex::new(old.base_offset, self.saved));
         let new = Segment::new(old.base_offset, Arc::clone(&old.files), index, old.sealed_len);
         self.segment = Arc::new(new.with_verification_of(old));
+        self.index_memory = None;
         true
     }
 

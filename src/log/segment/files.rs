@@ -165,11 +165,9 @@ impl SegmentFiles {
         self.remote.as_ref()
     }
 
-    /// True if the volume is not short of space without `bytes`. Many logs may ask at once.
-    pub(super) fn can_spare(&self, bytes: u64) -> bool {
-        self.file_system.space(&self.path(FileKind::Log)).is_ok_and(|space| {
-            space.usable_bytes >= bytes + space.low_bytes(DiskSpace::DEFAULT_FLOOR_BYTES)
-        })
+    /// Measures the volume that holds the files.
+    pub(super) fn space(&self) -> io::Result<DiskSpace> {
+        self.file_system.space(&self.path(FileKind::Log))
     }
 
     /// The modification time of the `.log`; `None` if it is missing. Blocks.

@@ -24,6 +24,8 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 20;
 const CLASSES: usize = 11;
 /// Maximum bytes of unused chunks that are kept for reuse.
 const FREE_BYTES_MAX: usize = 16 << 20;
+/// The index entries of all active segments may take as much as the budget divided by this.
+const INDEX_DIVISOR: usize = 8;
 
 /// Leases chunks to tail caches. All its memory counts against one budget.
 pub struct TailPool {
@@ -31,6 +33,8 @@ pub struct TailPool {
     free: Mutex<FreeChunks>,
     /// Stored here because this pool is how every log of a broker reaches the memory budget.
     producer_memory: Arc<ProducerMemory>,
+    /// Separate from `budget`, which cached records would fill.
+    index_budget: Arc<ByteBudget>,
 }
 
 #[derive(Default)]
@@ -58,12 +62,18 @@ impl TailPool {
             budget: budget.pool(Pool::TailCache),
             free: Mutex::default(),
             producer_memory: ProducerMemory::new(&budget),
+            index_budget: ByteBudget::new(budget.limit_bytes() / INDEX_DIVISOR),
         })
     }
 
     /// The producer state pool of the same logs.
     pub fn producer_memory(&self) -> &Arc<ProducerMemory> {
         &self.producer_memory
+    }
+
+    /// The limit on the index entries that the same logs keep in memory.
+    pub(crate) fn index_budget(&self) -> &Arc<ByteBudget> {
+        &self.index_budget
     }
 
     /// Bytes allocated, both leased and free.

@@ -301,11 +301,13 @@ impl Log {
         self.active.record_append(incoming, &self.settings);
         self.unsynced.active = true;
         self.log_end_offset = incoming.last_offset.plus(1);
-        if self.active.has_many_unsaved_entries() {
+        let is_short = !self.active.charge_index(self.tail.pool().index_budget());
+        if is_short || self.active.has_many_unsaved_entries() {
             // After a failure the entries are written again when the segment is sealed, which
             // reports the error.
             let _ = self.active.save_index();
-            if self.active.evict_saved_entries() {
+            let is_due = is_short || self.active.has_many_entries_in_memory();
+            if is_due && self.active.evict_saved_entries() {
                 let sealed = self.segments.sealed.clone();
                 let active = &self.active.segment;
                 self.segments = Arc::new(SegmentList::new(sealed, Arc::clone(active)));

@@ -1,5 +1,6 @@
 //! The changes that can grow the image, and are therefore subject to its size limits.
 
+use highwater_env::ByteBudget;
 use highwater_security::acl::Acl;
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
@@ -22,17 +23,18 @@ pub struct DryRun<'a> {
 impl DryRun<'_> {
     /// Fails if the store would reject `addition` after the earlier ones.
     pub fn admit(&mut self, addition: Addition<'_>) -> Result<(), SizeLimitExceeded> {
-        let image = self.store.image();
-        self.growth = self.store.size_limit.lock().simulate(&image, self.growth, addition)?;
+        if let Some(limit) = &mut *self.store.size_limit.lock() {
+            self.growth = limit.simulate(&self.store.image(), self.growth, addition)?;
+        }
         Ok(())
     }
 }
 
 impl MetadataStore {
-    /// From now on, rejects changes that would grow the image beyond its share of a memory budget
-    /// of `budget_bytes`. Topics for which `is_exempt` holds can always be created.
-    pub fn limit_size(&self, budget_bytes: usize, is_exempt: fn(&str) -> bool) {
-        *self.size_limit.lock() = SizeLimit::new(&self.image(), budget_bytes, is_exempt);
+    /// From now on, charges the image to `budget`, and rejects changes that do not fit. Topics for
+    /// which `is_exempt` holds can always be created.
+    pub fn limit_size(&self, budget: &ByteBudget, is_exempt: fn(&str) -> bool) {
+        *self.size_limit.lock() = Some(SizeLimit::new(&self.image(), budget, is_exempt));
     }
 
     pub fn dry_run(&self) -> DryRun<'_> {
@@ -114,6 +116,6 @@ impl MetadataStore {
     }
 
     pub(super) fn admit(&self, addition: Addition<'_>) -> Result<(), SizeLimitExceeded> {
-        self.size_limit.lock().admit(&self.image(), addition)
+        self.size_limit.lock().as_mut().map_or(Ok(()), |limit| limit.admit(&self.image(), addition))
     }
 }

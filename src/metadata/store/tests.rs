@@ -2,6 +2,8 @@ use std::path::Path;
 
 use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicName};
 
+use highwater_env::ByteBudget;
+
 use super::*;
 use crate::{Addition, ChangeError, ConfigChange, ConfigResource, NewTopic};
 
@@ -84,10 +86,10 @@ fn group_config(group: usize, value: Option<&str>) -> Vec<ConfigChange> {
 fn dynamic_configs_stop_growing_at_their_limit_but_can_be_changed_and_deleted() {
     let root = tempfile::tempdir().unwrap();
     let Node { store, _directory } = open(root.path());
-    store.limit_size(BUDGET_BYTES, |_| false);
+    store.limit_size(&ByteBudget::new(BUDGET_BYTES), |_| false);
     let set = |group, value| store.alter_configs(group_config(group, value));
     let stored = (0..100).take_while(|group| set(*group, Some("50000")).is_ok()).count();
-    assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 4, "{stored} groups");
+    assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 2, "{stored} groups");
     let error = set(stored, Some("50000")).unwrap_err().to_string();
     assert!(error.contains("group configs") && error.contains("highwater.memory.bytes"));
     assert_eq!(store.image().configs.len(), stored);
@@ -102,18 +104,45 @@ fn dynamic_configs_stop_growing_at_their_limit_but_can_be_changed_and_deleted() 
 fn topics_and_partitions_stop_growing_at_their_limit_except_for_exempt_topics() {
     let root = tempfile::tempdir().unwrap();
     let Node { store, _directory } = open(root.path());
-    store.limit_size(BUDGET_BYTES, |name| name == "internal");
+    store.limit_size(&ByteBudget::new(BUDGET_BYTES), |name| name == "internal");
     let create = |name, partitions| store.add_topics(vec![topic(name, partitions)]).remove(0);
-    let first = create("first", 3_000).unwrap();
-    assert!(create("second", 3_000).unwrap_err().to_string().contains("topics and partitions"));
-    let added = vec![vec![NODE]; 3_000];
-    let grown = store.add_partitions(first, PartitionIndex::new(3_000), added);
+    let first = create("first", 60).unwrap();
+    assert!(create("second", 60).unwrap_err().to_string().contains("topics and partitions"));
+    let added = vec![vec![NODE]; 60];
+    let grown = store.add_partitions(first, PartitionIndex::new(60), added);
     assert!(matches!(grown, Err(ChangeError::OverLimit(_))), "{grown:?}");
-    assert_eq!(store.image().partition_count, 3_000);
+    assert_eq!(store.image().partition_count, 60);
 
     store.delete_topics(vec![TopicRef::Id(first)]).remove(0).unwrap();
-    create("second", 3_000).unwrap();
-    create("internal", 3_000).unwrap();
+    create("second", 60).unwrap();
+    create("internal", 60).unwrap();
+}
+
+#[test]
+fn the_budget_is_charged_for_stored_and_new_metadata_until_it_is_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    let stored = store.add_topics(vec![topic("stored", 20)]).remove(0).unwrap();
+    let budget = ByteBudget::new(BUDGET_BYTES);
+    store.limit_size(&budget, |_| false);
+    let stored_bytes = budget.used_bytes();
+    assert!(stored_bytes > 20 * 5_000, "{stored_bytes}");
+    store.alter_configs(group_config(0, Some("50000"))).unwrap();
+    assert!(budget.used_bytes() > stored_bytes + 20_000);
+    store.alter_configs(group_config(0, None)).unwrap();
+    assert_eq!(budget.used_bytes(), stored_bytes);
+    store.delete_topics(vec![TopicRef::Id(stored)]).remove(0).unwrap();
+    assert!(budget.used_bytes() < 2_000, "{}", budget.used_bytes());
+}
+
+#[test]
+fn stored_partitions_beyond_the_budget_leave_room_for_a_config() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    store.add_topics(vec![topic("stored", 5_000)]).remove(0).unwrap();
+    store.limit_size(&ByteBudget::new(8 * BUDGET_BYTES), |_| false);
+    store.add_topics(vec![topic("new", 1)]).remove(0).unwrap_err();
+    store.alter_configs(group_config(0, Some("50000"))).unwrap();
 }
 
 #[test]
@@ -126,7 +155,7 @@ fn a_change_that_shrinks_the_configs_passes_above_the_limit() {
         value,
     };
     store.alter_configs(vec![change("large", Some("x".repeat(1000)))]).unwrap();
-    store.limit_size(100, |_| false);
+    store.limit_size(&ByteBudget::new(100), |_| false);
     let small = change("small", Some("x".to_owned()));
     assert!(store.alter_configs(vec![small.clone()]).is_err());
     store.alter_configs(vec![change("large", None), small]).unwrap();
@@ -136,12 +165,12 @@ fn a_change_that_shrinks_the_configs_passes_above_the_limit() {
 fn a_dry_run_counts_its_own_changes_and_leaves_the_limit_unused() {
     let root = tempfile::tempdir().unwrap();
     let Node { store, _directory } = open(root.path());
-    store.limit_size(BUDGET_BYTES, |name| name == "internal");
+    store.limit_size(&ByteBudget::new(BUDGET_BYTES), |name| name == "internal");
     let mut dry_run = store.dry_run();
-    dry_run.admit(Addition::Topics(&[topic("first", 3_000)])).unwrap();
-    dry_run.admit(Addition::Partitions(3_000)).unwrap_err();
-    dry_run.admit(Addition::Partitions(500)).unwrap();
-    dry_run.admit(Addition::Topics(&[topic("internal", 3_000)])).unwrap();
-    store.add_topics(vec![topic("first", 3_000)]).remove(0).unwrap();
-    store.dry_run().admit(Addition::Partitions(3_000)).unwrap_err();
+    dry_run.admit(Addition::Topics(&[topic("first", 60)])).unwrap();
+    dry_run.admit(Addition::Partitions(60)).unwrap_err();
+    dry_run.admit(Addition::Partitions(10)).unwrap();
+    dry_run.admit(Addition::Topics(&[topic("internal", 60)])).unwrap();
+    store.add_topics(vec![topic("first", 60)]).remove(0).unwrap();
+    store.dry_run().admit(Addition::Partitions(60)).unwrap_err();
 }

@@ -26,7 +26,10 @@ const LARGE: usize = 64 << 20;
 
 async fn scrape(axum::Extension(peer): axum::Extension<Peer>) -> bytes::Bytes {
     match peer.begin_scrape().await {
-        Some(permit) => bytes::Bytes::from_owner(permit.into_body("x".repeat(LARGE))),
+        Some(permit) => {
+            let memory = highwater_env::ByteBudget::new(LARGE).empty_permit();
+            bytes::Bytes::from_owner(permit.into_body("x".repeat(LARGE), memory))
+        }
         None => "busy".into(),
     }
 }

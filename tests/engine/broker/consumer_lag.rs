@@ -8,7 +8,7 @@ use highwater_coordinator::runtime::CallError;
 use highwater_types::Timestamp;
 
 use crate::support::batches::batch;
-use crate::support::broker::{BrokerRun, Node};
+use crate::support::broker::{BrokerRun, Node, exempt_metadata};
 use crate::support::group_requests::{call, commit_request, offset_of};
 
 /// The timestamp of the record at `offset`.
@@ -134,6 +134,7 @@ async fn a_recreated_topic_has_no_negative_lag() {
 async fn new_groups_are_rejected_and_existing_ones_served_when_the_pool_is_full() {
     let node = Node { budget_bytes: 200_000, ..Node::new() };
     let run = node.start();
+    exempt_metadata(&run.broker);
     run.create("t", 1, &[]);
     let mut groups = 0;
     let refused = loop {
@@ -146,8 +147,9 @@ async fn new_groups_are_rejected_and_existing_ones_served_when_the_pool_is_full(
     assert!(matches!(refused, CoordinatorError::Call(CallError::NoMemory)), "{refused}");
     assert!(groups > 100, "only {groups}");
     let memory = &run.broker.coordinator_memory;
-    assert!((100_000..101_000).contains(&memory.bytes()), "{}", memory.bytes());
-    assert_eq!(memory.counted_bytes(), 100_000, "the rest is for requests");
+    // Three quarters of what the requests' eighth and the journal leave.
+    assert!((120_000..132_000).contains(&memory.bytes()), "{}", memory.bytes());
+    assert!(memory.counted_bytes() <= 131_250, "the rest is for requests and other state");
     commit(&run, "group-0", "t", 2).await;
     run.stop().await;
 
@@ -155,7 +157,7 @@ async fn new_groups_are_rejected_and_existing_ones_served_when_the_pool_is_full(
     let node = Node { budget_bytes: 20_000, ..node };
     let run = node.start();
     assert_eq!(lags(&run).await.groups.len(), groups);
-    assert_eq!(run.broker.budget.used_bytes(), 10_000);
+    assert!((10_000..=17_500).contains(&run.broker.budget.used_bytes()));
     commit(&run, "group-1", "t", 2).await;
     for number in 0..groups {
         let group = format!("group-{number}");

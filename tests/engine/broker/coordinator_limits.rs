@@ -18,7 +18,7 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::broker::{BrokerRun, Node};
+use crate::support::broker::{BrokerRun, Node, exempt_metadata};
 use crate::support::group_requests::{call, commit_request, join_request, offsets_with};
 use crate::support::transactions::Producer;
 
@@ -54,7 +54,7 @@ async fn get(run: &BrokerRun, path: &str) -> String {
 async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() {
     let (node, clock) = Node::with_manual_clock();
     let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
-    let node = Node { budget_bytes: 100_000, settings, ..node };
+    let node = Node { budget_bytes: 85_000, settings, ..node };
     let run = node.start();
     run.broker.coordinators.ensure_producer_ids().finish().await.unwrap();
     let name = |number: usize| format!("{number:01000}");
@@ -98,8 +98,9 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
         ("group.consumer.assignment.interval.ms", "0"),
         ("highwater.group.protect.positions", "false"),
     ]);
-    let node = Node { budget_bytes: 1 << 20, settings, ..Node::new() };
+    let node = Node { budget_bytes: 780 << 10, settings, ..Node::new() };
     let run = node.start();
+    exempt_metadata(&run.broker);
     let heartbeat = async |group: usize, epoch: i32| {
         let id = StrBytes::from(group.to_string());
         let topics = vec![StrBytes::from("t").into()];

@@ -6,8 +6,8 @@ use highwater_log::{AppendError, Appended};
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{BrokerRun, Node};
 
-/// A quarter of it is for producer state: about 4,000 producers.
-const BUDGET_BYTES: usize = 1 << 20;
+/// Producer state can borrow about two thirds of it, for about 4,000 producers.
+const BUDGET_BYTES: usize = 400 << 10;
 
 async fn send(
     run: &BrokerRun,
@@ -46,7 +46,7 @@ async fn idle_producers_of_any_partition_are_evicted_but_active_ones_are_not() {
     run.create("other", 1, &[]);
     let refused = flood(&run, "flooded", 0).await;
     assert!(refused > 3_000, "{refused}");
-    assert!(run.broker.budget.used_bytes() <= BUDGET_BYTES / 4);
+    assert!(run.broker.budget.used_bytes() <= BUDGET_BYTES / 3 * 2);
     clock.advance_ms(30_000);
     run.broker.background.run_due_jobs();
     assert!(send(&run, "other", refused, 0).await.is_err(), "all are recent");
@@ -108,7 +108,7 @@ async fn startup_loads_only_the_newest_producers_that_fit() {
         let run = node.start();
         assert!(send(&run, "t", 7_999, 0).await.unwrap().duplicate);
         assert!(matches!(run.find("t", 0), Lookup::Open(_)));
-        assert!(run.broker.budget.used_bytes() <= BUDGET_BYTES / 4 * 5 / 4, "{is_clean}");
+        assert!(run.broker.budget.used_bytes() <= BUDGET_BYTES / 8 * 7, "{is_clean}");
         run.stop().await;
     }
 }

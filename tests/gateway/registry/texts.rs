@@ -185,14 +185,14 @@ fn more_decoders_than_threads_may_wait_for_texts() {
     store_tables(&client, 1..=64);
     evict_texts(&client, 100);
     let record = |id: u8| json!({ "value": base64([&[0, 0, 0, 0, id][..], &[0; 62]].concat()) });
-    (1..=64).for_each(|id| _ = client.produce(&format!("t{id}"), json!([record(id)])).ok());
-    let start = Barrier::new(64);
+    (1..=30).for_each(|id| _ = client.produce(&format!("t{id}"), json!([record(id)])).ok());
+    let start = Barrier::new(30);
     let decode = |id: u8| {
         start.wait();
         let page = client.get(&format!("/api/v1/topics/t{id}/search")).ok();
         assert_eq!(page["records"][0]["value"]["schema_id"], id, "{page}");
     };
-    std::thread::scope(|scope| (1..=64).for_each(|id| _ = scope.spawn(move || decode(id))));
+    std::thread::scope(|scope| (1..=30).for_each(|id| _ = scope.spawn(move || decode(id))));
 }
 
 /// Work is counted in allocated bytes. Neither subject fits into the cache of parsed schemas.

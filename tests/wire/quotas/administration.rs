@@ -141,7 +141,7 @@ async fn quotas_that_cannot_be_enforced_or_stored_are_rejected() {
             assert!(code == 44 && message.contains("client quotas would use more"), "{message}");
             break;
         }
-        assert!(number < 100, "the quotas take more than a quarter of the budget");
+        assert!(number < 140, "the quotas take more than half of the budget");
     }
     admin.broker.stop().await;
 }

@@ -34,7 +34,7 @@ async fn usage_and_throttling_are_exported_until_the_tenant_has_been_idle_for_an
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_beyond_the_memory_for_counters_share_one_until_others_have_repaid() {
-    let (mut admin, clock) = start(&[("highwater.memory.bytes", "32MiB")]).await;
+    let (mut admin, clock) = start(&[("highwater.memory.bytes", "16MiB")]).await;
     set(&mut admin, &[("client-id", None)], PRODUCE_RATE, Some(4_000.0)).await;
     let produce = async |number: usize| {
         let client_id = format!("{number:030000}");

@@ -152,7 +152,7 @@ async fn users_are_limited_by_the_memory_budget_and_can_still_be_changed() {
     while batches < 50 && alter(broker.addresses(), &[], batch(batches)).await == [0; 100] {
         batches += 1;
     }
-    assert!((5..20).contains(&batches), "{batches}");
+    assert!((20..50).contains(&batches), "{batches}");
     assert_eq!(alter(broker.addresses(), &[], batch(batches)).await, [44; 100]);
     assert_eq!(names(broker.addresses()).await.len(), 100 * batches);
     assert_eq!(alter(broker.addresses(), &["1-1"], batch(0)).await, [0; 101]);

@@ -63,7 +63,7 @@ async fn sessions_are_limited_by_number() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_are_limited_by_memory() {
-    let queue = Queue::start_with(&[("highwater.memory.bytes", "16777216")], &[], &[]).await;
+    let queue = Queue::start_with(&[("highwater.memory.bytes", "3MiB")], &[], &[]).await;
     let mut worker = queue.worker("a").await;
     let mut code = 0;
     while code == 0 {

@@ -22,8 +22,9 @@ const CHECKPOINT_LOG_BYTES: usize = 32 << 20;
 /// And at the latest this long after a change.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// The memory pool of all schedulers divided by this is the number of index entries at which they
-/// take checkpoints: 65,536 by default.
+/// take checkpoints. That number also bounds the replay after a crash, so it has a maximum.
 const POOL_BYTES_PER_UNSAVED_ENTRY: usize = 1024;
+const UNSAVED_ENTRIES_MAX: usize = 65_536;
 /// That number is divided among this many schedulers at most.
 const SHARES_MAX: usize = 16;
 /// With this many times its share, a scheduler stops reading until its checkpoint is written.
@@ -175,5 +176,6 @@ impl Term {
 /// The index entries in memory at which one scheduler takes a checkpoint.
 fn unsaved_share(schedules: &Schedules) -> usize {
     let shares = schedules.tasks.lock().len().clamp(1, SHARES_MAX);
-    schedules.context.memory.limit_bytes() / POOL_BYTES_PER_UNSAVED_ENTRY / shares
+    let entries = schedules.context.memory.limit_bytes() / POOL_BYTES_PER_UNSAVED_ENTRY;
+    entries.min(UNSAVED_ENTRIES_MAX) / shares
 }

@@ -180,6 +180,8 @@ impl DataPlane {
                     }
                 }
                 None => {
+                    // The results are read again, and are most of the memory of a waiting fetch.
+                    attempt.results = Vec::new();
                     has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await
                 }
             }

@@ -150,7 +150,10 @@ impl Platform for Linux {
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        cgroup::memory_limit()
+        let machine = rustix::system::sysinfo();
+        let machine_bytes = (machine.totalram as u64).checked_mul(machine.mem_unit.into());
+        let data_bytes = rustix::process::getrlimit(rustix::process::Resource::Data).current;
+        [cgroup::memory_limit(), data_bytes, machine_bytes].into_iter().flatten().min()
     }
 
     fn prefer_huge_pages(&self, map: &memmap2::MmapMut) {
@@ -158,8 +161,8 @@ impl Platform for Linux {
     }
 
     #[cfg(target_env = "gnu")]
-    fn limit_allocator(&self) {
-        glibc::limit_allocator();
+    fn limit_allocator(&self, arenas: i32, free_bytes: i32) {
+        glibc::limit_allocator(arenas, free_bytes);
     }
 
     #[cfg(target_env = "gnu")]

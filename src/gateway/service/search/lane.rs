@@ -16,7 +16,7 @@ use crate::error::ApiError;
 use crate::read::scan::Scanner;
 use crate::read::{Position, Skipped};
 
-/// The first fetch assumes records of this size, unless that gives more than `FIRST_FETCH_BYTES_MAX`.
+/// The first fetch assumes records of this size, and is at most `FIRST_FETCH_BYTES_MAX`.
 /// Later ones grow to a size that stays in the cache of a processor.
 const ASSUMED_RECORD_BYTES: usize = 512;
 const FIRST_FETCH_BYTES_MAX: usize = 64 * 1024;

@@ -220,7 +220,7 @@ fn without_slots_there_are_no_sessions() {
 #[test]
 fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
     // A pool of 64 KiB holds one session of 100 partitions.
-    let budget = ByteBudget::new(512 << 10);
+    let budget = ByteBudget::new(256 << 10);
     let mut client = Client { sessions: FetchSessions::with_budget(10, &budget), ..Client::new(0) };
     let hundred: Vec<i32> = (0..100).collect();
     let first = client.open(&hundred);
