@@ -47,6 +47,12 @@ COMMANDS = {
         "fixed chapters of the differential suites, with a restart; CI runs it",
         has_help=False,
     ),
+    "full-disk": Command(
+        "compat/suites/full_disk/command.py",
+        "a topic fills a small volume under load, and the operator follows the manual",
+        python=python_environment,
+        has_help=False,
+    ),
     "gateway-grpc": Command(
         "compat/suites/gateway_grpc.py",
         "every gRPC method, with a generated client and grpcurl",
