@@ -21,6 +21,10 @@ COMMANDS = {
         "benches/measurements/instructions.py",
         "Instructions for one Produce and one Fetch request",
     ),
+    "memory": Command(
+        "benches/measurements/memory/main.py",
+        "What the default budget takes under a memory cap, beside Apache Kafka with 1 GiB of heap",
+    ),
     "mirror": Command(
         "benches/measurements/mirror/main.py",
         "Catch-up rate, CPU time and lag of the mirror beside MirrorMaker 2, and 10,000 partitions",

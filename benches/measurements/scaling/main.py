@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from harness.script import end, progress, table
 
-from . import dead_letters, metadata, queues, schedules, streams
+from . import browsing, dead_letters, metadata, queues, schedules, streams
 from .node import Costs, Node, running_node
 
 GROWTH = 10
@@ -35,6 +35,10 @@ CASES = {
     "quotas": Case(metadata.change_quota, 200, "quotas"),
     "delete-topic": Case(metadata.delete_topic, 500, "share groups"),
     "streams-heartbeat": Case(streams.heartbeat_in_stable_group, 50, "members"),
+    "group-lag": Case(browsing.list_groups, 200, "partitions"),
+    "export": Case(browsing.export_interleaved, 10, "partitions"),
+    "export-simultaneous": Case(browsing.export_simultaneous, 10, "partitions"),
+    "unknown-id": Case(browsing.search_unknown_id, 100, "contexts"),
 }
 
 
