@@ -75,6 +75,13 @@ pub trait Machine: Debug + Send + Sized + 'static {
     /// the coordinator memory pool is full, and such commands are then rejected.
     fn grows(&self, hard: &Self::Hard, command: &Self::Command) -> bool;
 
+    /// True if the command would create a group. Such commands are rejected before the pool is
+    /// full, so that the members of existing groups can still return.
+    fn adds_group(&self, hard: &Self::Hard, command: &Self::Command) -> bool {
+        let _ = (hard, command);
+        false
+    }
+
     /// True if the command may need a lot of CPU time. Its turn then runs on the blocking pool.
     fn is_slow(&self, hard: &Self::Hard, command: &Self::Command, now: Now) -> bool {
         let _ = (hard, command, now);

@@ -120,7 +120,7 @@ fn consequence(pool: Pool) -> &'static str {
     match pool {
         Pool::Coordinators => {
             "new groups, members, offsets and transactional ids get COORDINATOR_NOT_AVAILABLE; \
-             delete unused groups, lower offsets.retention.minutes, or"
+             delete unused groups, or"
         }
         Pool::ProducerState => {
             "new producers get a retriable error until others have been idle for a minute; reuse \

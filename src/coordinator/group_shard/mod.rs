@@ -347,6 +347,11 @@ impl Machine for GroupShard {
         }
     }
 
+    fn adds_group(&self, hard: &ShardHard, command: &ShardCommand) -> bool {
+        let ShardCommand::Groups { command, .. } = command else { return false };
+        self.groups.machine.adds_group(&hard.groups, command)
+    }
+
     fn is_slow(&self, hard: &ShardHard, command: &ShardCommand, now: Now) -> bool {
         match command {
             ShardCommand::Groups { command, .. } => {

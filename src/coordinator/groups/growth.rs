@@ -45,3 +45,18 @@ pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -
         | Command::Overview => false,
     }
 }
+
+pub(super) fn adds_group(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -> bool {
+    let group = match command {
+        GroupCommand::Join(call) => call.request.group_id.as_str(),
+        GroupCommand::ConsumerHeartbeat(call) => call.request.group_id.as_str(),
+        GroupCommand::CommitOffsets(call) => call.request.group_id.as_str(),
+        GroupCommand::CommitInTransaction(call) => call.request.group_id.as_str(),
+        _ => return false,
+    };
+    let is_known = hard.offsets.has_group(group)
+        || hard.groups.contains_key(group)
+        || hard.streams.contains(group)
+        || shard.classic.get(group).is_some();
+    !is_known
+}

@@ -215,6 +215,10 @@ impl Machine for Groups {
         growth::grows(self, hard, command)
     }
 
+    fn adds_group(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
+        growth::adds_group(self, hard, command)
+    }
+
     fn may_start_batch(record: &GroupRecord) -> bool {
         matches!(record, GroupRecord::OffsetCommit { .. })
     }

@@ -20,7 +20,8 @@ use crate::machine::Growth;
 /// the pool. Eviction starts when less than that amount is free.
 const RESERVE_DIVISOR: usize = 16;
 
-/// State that never expires leaves the pool's limit divided by this to consumer groups.
+/// New groups, and state that never expires, leave the pool's limit divided by this to the groups
+/// that exist.
 const HEADROOM_DIVISOR: usize = 8;
 
 /// One record may take the budget divided by this. It is copied twice on its way to the log.

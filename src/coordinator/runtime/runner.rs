@@ -166,6 +166,10 @@ impl<M: Machine> Shard<M> {
     /// False if the command would grow the state while the memory pool is full.
     fn may_execute(&self, state: &State<M>, command: &M::Command) -> bool {
         let Host { memory, coordinates, .. } = &self.shared.parts;
+        let new_group = Growth::Lasting(0);
+        if !memory.has_room_for(new_group) && state.machine.adds_group(&state.hard, command) {
+            return self.admit_growth(new_group);
+        }
         memory.may_grow(*coordinates)
             || !state.machine.grows(&state.hard, command)
             || self.admit_growth(Growth::Small)

@@ -147,10 +147,12 @@ async fn new_groups_are_rejected_and_existing_ones_served_when_the_pool_is_full(
     assert!(matches!(refused, CoordinatorError::Call(CallError::NoMemory)), "{refused}");
     assert!(groups > 100, "only {groups}");
     let memory = &run.broker.coordinator_memory;
-    // Three quarters of what the requests' eighth and the journal leave.
-    assert!((120_000..132_000).contains(&memory.bytes()), "{}", memory.bytes());
+    // New groups get 7/8 of the pool, which has three quarters of 7/8 of the budget.
+    assert!((105_000..116_000).contains(&memory.bytes()), "{}", memory.bytes());
     assert!(memory.counted_bytes() <= 131_250, "the rest is for requests and other state");
     commit(&run, "group-0", "t", 2).await;
+    run.create("new", 1, &[]);
+    commit(&run, "group-0", "new", 1).await;
     run.stop().await;
 
     // The existing state is loaded even if it exceeds the budget.
