@@ -84,11 +84,12 @@ pub struct ReadOnlyTopic;
 /// A part of the metadata would outgrow its share of the memory budget.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "{what} would use more than their memory limit of {limit_bytes} bytes; delete some, or raise \
-     highwater.memory.bytes"
+    "{what} would use more than their memory limit: {bytes} of the {limit_bytes} bytes that other \
+     state leaves them; delete some, or raise highwater.memory.bytes"
 )]
 pub struct SizeLimitExceeded {
     pub(super) what: &'static str,
+    pub(super) bytes: usize,
     pub(super) limit_bytes: usize,
 }
 

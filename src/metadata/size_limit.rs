@@ -199,7 +199,7 @@ impl SizeLimit {
             let others_bytes = (total - bytes).min(pool_bytes - pool_bytes / RESERVE_DIVISOR);
             let limit_bytes = borrowing_limit(pool_bytes, others_bytes);
             if bytes > limit_bytes {
-                return Err(SizeLimitExceeded { what: share.name(), limit_bytes });
+                return Err(SizeLimitExceeded { what: share.name(), bytes, limit_bytes });
             }
         }
         Ok(())
