@@ -67,7 +67,7 @@ impl Broker {
         let Some(partition) = self.find_log(topic, index)? else { return Ok(None) };
         let now = self.env.clock.wall();
         let rolled =
-            partition.with_log(|log| log.roll_for_upload(now).map(|()| log.view().log_end));
+            partition.with_log(|log| log.seal_active_segment(now).map(|()| log.view().log_end));
         let end = rolled.ok_or_else(|| io::Error::other("the partition is offline"))??;
         partition.queue_sync();
         Ok(Some(SealedLog { partition, end }))

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use highwater_env::{Disk, FileSystem};
 
 use crate::server::get;
+use crate::support::group_requests::{commit_request, offsets_with};
 use crate::support::process::{Process, run_command, run_failing};
+use crate::support::raw::Connection;
 use crate::support::small_volume::{VOLUME_BYTES, on_small_volumes};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -120,6 +122,29 @@ fn a_size_limit_frees_space_also_in_a_topic_that_was_not_used_since_the_restart(
 }
 
 #[test]
+fn commits_go_on_below_the_floor_after_they_have_written_more_than_it_holds() {
+    on_small_volumes(|volume| {
+        let broker = Broker::start(&volume, "error");
+        broker.run("topic create orders --partitions 50", "");
+        broker.run("group reset-offsets g --topic orders --to-earliest --execute", "");
+        broker.fill("runaway");
+        broker.await_readiness(|report| report.contains("producers are refused"));
+        let mut connection = Connection::open(&broker.0.address().to_string(), TIMEOUT).unwrap();
+        let commit = commit_request("g", "orders", offsets_with(50, &"m".repeat(1_000)));
+        let floor_bytes = VOLUME_BYTES as u64 / 10;
+        for _ in 0..2 * floor_bytes / (50 * 1_000) {
+            // The test commits faster than the reviews, which come once a second.
+            let deadline = Instant::now() + TIMEOUT;
+            while usable_bytes(&volume) < floor_bytes / 4 {
+                assert!(Instant::now() < deadline, "{}", broker.get("/readyz"));
+            }
+            let response = connection.call(8, &commit).unwrap();
+            assert!(response.topics[0].partitions.iter().all(|result| result.error_code == 0));
+        }
+    });
+}
+
+#[test]
 fn records_are_trimmed_on_a_volume_that_another_program_has_filled() {
     on_small_volumes(|volume| {
         let mut broker = Broker::start(&volume, "info");
@@ -154,4 +179,23 @@ fn a_backup_leaves_the_floor_and_removes_its_unfinished_files() {
         }
         broker.run("produce orders", "b\n");
     });
+}
+
+#[test]
+fn many_partitions_are_trimmed_with_few_descriptors() {
+    const PARTITIONS: usize = 1_000;
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = Broker(Process::start_with_descriptors(data.path(), 1_024));
+    broker.run(&format!("topic create wide -p {PARTITIONS} --set file.delete.delay.ms=0"), "");
+    let record = |partition| format!("{{\"partition\":{partition},\"value\":\"v\"}}\n");
+    broker.run("produce wide --json", &String::from_iter((0..PARTITIONS).map(record)));
+    broker.run("topic trim wide --before end --execute", "");
+    let deadline = Instant::now() + TIMEOUT;
+    for partition in 0..PARTITIONS {
+        while data.path().join(format!("wide-{partition}/{:020}.log", 0)).exists() {
+            assert!(Instant::now() < deadline, "partition {partition} keeps its segment");
+        }
+    }
+    let log = broker.0.stop_and_read_log();
+    assert!(!log.contains("retention failed"), "{log}");
 }

@@ -113,8 +113,7 @@ impl Background {
             }
             Job::StartCleanerBackoff(partition) => {
                 // Changes during the backoff are cleaned in the same round.
-                let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
-                self.scheduler.schedule(backoff_ms, Job::Clean(partition));
+                self.scheduler.schedule(self.cleaner_backoff_ms(&partition), Job::Clean(partition));
             }
             Job::Clean(partition) => if_alive(&partition, |partition| self.cleaner.add(partition)),
             Job::Tier(partition) => {

@@ -24,8 +24,8 @@ mod space;
 pub(super) mod tiering;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use highwater_config::BrokerSettings;
@@ -41,6 +41,7 @@ use self::schedules::Schedules;
 use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
+use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
@@ -66,6 +67,8 @@ pub struct Background {
     store_threads: Mutex<Vec<JoinHandle<()>>>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
+    /// The logs whose retention has recently had to wait for a sync.
+    rolled_logs: Mutex<Vec<Weak<Partition>>>,
     /// Held while scheduled jobs run.
     running_jobs: Mutex<()>,
     /// Shared by the checkpoints of full journals.
@@ -113,6 +116,7 @@ impl Background {
             tiering,
             store_threads: Mutex::default(),
             expiry_generation: AtomicU64::new(0),
+            rolled_logs: Mutex::default(),
             running_jobs: Mutex::new(()),
             running_journal_checkpoints: RwLock::new(()),
         }))

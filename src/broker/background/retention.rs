@@ -14,6 +14,11 @@ use super::tiering::Task;
 use crate::partition::Partition;
 use crate::registry::{ClosedPartition, Lookup};
 use crate::scheduler::Job;
+use crate::sync::sync_now;
+
+/// A log that retention has rolled takes more disk space and descriptors until it is synced. After
+/// this many, retention finishes them before it rolls further ones.
+const ROLLED_LOGS_MAX: usize = 64;
 
 impl Background {
     pub(super) fn apply_retention(&self) {
@@ -95,6 +100,23 @@ impl Background {
     }
 
     pub(super) fn apply_retention_to(&self, partition: &Arc<Partition>) {
+        self.delete_due_segments(partition);
+        let mut waiting = self.rolled_logs.lock();
+        if waiting.len() < ROLLED_LOGS_MAX {
+            return;
+        }
+        let rolled = Vec::from_iter(waiting.drain(..).filter_map(|log| log.upgrade()));
+        drop(waiting);
+        self.partitions.directories().iter().for_each(|directory| sync_now(directory, &rolled));
+        for partition in &rolled {
+            self.delete_due_segments(partition);
+            if partition.directory().is_short_of_space() {
+                self.remove_deleted_files(partition);
+            }
+        }
+    }
+
+    fn delete_due_segments(&self, partition: &Arc<Partition>) {
         partition.wait_for_descriptors();
         // A log that is being cleaned is skipped until the next pass.
         let Some(_cleaning) = partition.cleaning().try_lock() else { return };
@@ -110,6 +132,7 @@ impl Background {
         partition.publish_log_start_offset(&mut appender);
         if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
             partition.retain_after_sync(&mut appender);
+            self.rolled_logs.lock().push(Arc::downgrade(partition));
         }
         drop(appender);
         partition.count_read_descriptors();

@@ -1,19 +1,29 @@
 //! The job that runs every second while a log directory is short of space. It removes deleted files
-//! without their delay, and tells the operator what fills the volume.
+//! without their delay, has logs compacted early, and tells the operator what fills the volume.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use highwater_env::is_resource_exhausted;
+use highwater_log::tiering::LogOwner;
 use highwater_observe::{info, warn};
 use highwater_types::TopicName;
 
 use super::{Background, mebibytes};
+use crate::internal_topics::is_internal;
 use crate::log_dir::{LogDir, SpaceLevel, SpaceReport};
+use crate::partition::Partition;
 use crate::scheduler::Job;
 
 const REVIEW_INTERVAL_MS: i64 = 1_000;
 const LARGEST_TOPICS_MAX: usize = 3;
+
+/// Below the floor, a compacted log is rolled once its active segment has the floor divided by
+/// this. The coordinators' logs then take a small part of the floor, however long they write.
+const ROLL_DIVISOR: u64 = 256;
+/// Each roll takes a few blocks before its compaction frees any.
+const ROLLS_PER_REVIEW_MAX: usize = 16;
 
 impl Background {
     /// `counted` is the measurement at which the topics were last added up.
@@ -23,11 +33,57 @@ impl Background {
                 info!(directory = %directory.path().display(), "the log directory is no longer short of space");
                 return directory.health().clear_warning(&subject_of(directory));
             }
+            if report.level == SpaceLevel::BelowFloor {
+                self.compact_early(directory, report.floor_bytes / ROLL_DIVISOR);
+            }
             counted = Some(self.report_shortage(directory, report, counted));
         }
         self.scheduler.hasten(|job| frees_space_in(directory, job));
         let job = Job::ReviewSpace(Arc::downgrade(directory), counted.map(Box::new));
         self.scheduler.schedule(REVIEW_INTERVAL_MS, job);
+    }
+
+    /// Below the floor, a log waits for its cleaning no longer than for the next review.
+    pub(super) fn cleaner_backoff_ms(&self, partition: &Weak<Partition>) -> i64 {
+        let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
+        match partition.upgrade() {
+            Some(log) if log.directory().is_below_floor() => backoff_ms.min(REVIEW_INTERVAL_MS),
+            _ => backoff_ms,
+        }
+    }
+
+    /// Rolls the largest active segments of compacted logs, because the cleaner skips those.
+    fn compact_early(&self, directory: &Arc<LogDir>, active_bytes_min: u64) {
+        if !self.partitions.cleaner_settings().enable || self.partitions.deployment.disk_is_cache()
+        {
+            return;
+        }
+        let mut large = Vec::new();
+        for partition in self.partitions.open_in(directory) {
+            let bytes = partition.offsets().view.active_bytes();
+            let policy = partition.topic().policy();
+            let is_compacted = policy.settings.cleanup_policy.compact && !policy.is_read_only;
+            if is_compacted && bytes > active_bytes_min {
+                large.push((Reverse(bytes), Arc::clone(&partition)));
+            }
+            // Its backoff may have begun before the shortage.
+            if is_compacted && is_internal(partition.topic().name.as_str()) {
+                self.cleaner.add(Arc::clone(&partition));
+            }
+        }
+        large.sort_by_key(|(bytes, _)| *bytes);
+        for (_, partition) in large.into_iter().take(ROLLS_PER_REVIEW_MAX) {
+            match partition.with_log(|log| log.seal_active_segment(self.env.clock.wall())) {
+                Some(Ok(())) => {
+                    partition.queue_sync();
+                    partition.request_cleaning_check();
+                }
+                Some(Err(error)) if !is_resource_exhausted(&error) => {
+                    partition.fail("rolling for compaction", &error);
+                }
+                Some(Err(_)) | None => {}
+            }
+        }
     }
 
     /// Returns the measurement at which the topics were last added up.
@@ -94,6 +150,10 @@ fn frees_space_in(directory: &Arc<LogDir>, job: &Job) -> bool {
 fn describe(report: &SpaceReport) -> String {
     let free = mebibytes(report.space.usable_bytes);
     let consequence = match report.level {
+        SpaceLevel::BelowFloor if report.space.usable_bytes < report.floor_bytes / 16 => format!(
+            "commits may fail, and producers are refused until there is {}",
+            mebibytes(report.resume_bytes())
+        ),
         SpaceLevel::BelowFloor => {
             format!("producers are refused until there is {}", mebibytes(report.resume_bytes()))
         }
@@ -107,6 +167,6 @@ fn describe(report: &SpaceReport) -> String {
     let topics = if topics.is_empty() { "none".to_owned() } else { topics.join(", ") };
     format!(
         "{free} is free, and {consequence}; largest topics: {topics}; delete records with \
-         `highwater topic trim`, or grow the volume"
+         `highwater topic trim`, delete a topic, or grow the volume"
     )
 }

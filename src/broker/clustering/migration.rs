@@ -119,7 +119,8 @@ impl Broker {
 
     fn upload_all(&self, partition: &Arc<Partition>) -> io::Result<()> {
         let now = self.env.clock.wall();
-        let sealed = partition.with_log(|log| log.roll_for_upload(now).and_then(|()| log.sync()));
+        let sealed =
+            partition.with_log(|log| log.seal_active_segment(now).and_then(|()| log.sync()));
         sealed.ok_or_else(|| io::Error::other("the partition is offline"))??;
         let tiering = self.background.tiering().ok_or(StoreError::NotConfigured)?;
         tiering.upload_sealed(partition).map_err(io::Error::other)

@@ -114,7 +114,7 @@ impl LogDir {
         Ok(())
     }
 
-    pub(super) fn is_below_floor(&self) -> bool {
+    pub(crate) fn is_below_floor(&self) -> bool {
         self.space.is_below_floor.load(Ordering::Relaxed)
     }
 

@@ -60,7 +60,7 @@ impl Partition {
         if self.check_open().is_err() {
             return Ok(());
         }
-        let rolled = appender.log.roll_for_upload(now);
+        let rolled = appender.log.seal_active_segment(now);
         // This closes the files of the sealed segment, which are never synced.
         appender.log.skip_sync();
         self.publish(&appender);

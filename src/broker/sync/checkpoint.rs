@@ -43,6 +43,12 @@ pub(crate) fn checkpoint_journal(
     })
 }
 
+/// Syncs those of `partitions` that are in `directory`, beside its sync threads. Blocks.
+pub(crate) fn sync_now(directory: &LogDir, partitions: &[Arc<Partition>]) {
+    let mut pool = SyncPool::new(Arc::clone(&directory.env().files), PARALLEL_MAX);
+    sync_step(&mut pool, directory, partitions);
+}
+
 /// Returns the number of logs whose sync was deferred. Their sync threads retry it.
 fn sync_in_steps(directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
     let env = directory.env();

@@ -35,7 +35,7 @@ use highwater_observe::{Metrics, error};
 use highwater_types::DirectoryId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub(super) use self::checkpoint::checkpoint_journal;
+pub(super) use self::checkpoint::{checkpoint_journal, sync_now};
 use self::group::sync_group;
 pub(super) use self::listing::{complete_new_logs, list_new_logs};
 use self::pool::SyncPool;

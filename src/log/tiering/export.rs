@@ -43,8 +43,9 @@ impl Log {
         if self.active.position == 0 { self.take_producer_snapshot() } else { Ok(()) }
     }
 
-    /// Seals the active segment, unless it is empty, so that it can be uploaded. Blocks.
-    pub fn roll_for_upload(&mut self, now: Timestamp) -> io::Result<()> {
+    /// Seals the active segment, unless it is empty, so that it can be uploaded or compacted.
+    /// Blocks.
+    pub fn seal_active_segment(&mut self, now: Timestamp) -> io::Result<()> {
         if self.active.position == 0 || self.failure.is_some() { Ok(()) } else { self.roll(now) }
     }
 
