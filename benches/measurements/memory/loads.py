@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import statistics
 import threading
 import time
@@ -15,7 +16,9 @@ PRODUCERS = 1_000
 IDLE_CONSUMERS = 300
 FETCH_WAIT_MS = 500
 GROUPS = 800_000
-CONNECTIONS = 5_000
+CONNECTIONS_MAX = 5_000
+BUDGET_BYTES_PER_CONNECTION = 64 << 10
+"""Half of the broker's limit, which leaves room for the other clients."""
 API_VERSIONS = (18, 0)
 
 
@@ -75,23 +78,26 @@ def every_limit(address: str, gateway: str | None) -> str:
             return client.create_acls(f"team-{number}-{index}" for index in range(1_000))
 
         def add_groups(number: int) -> bool:
-            names = (f"{number:030}{index:06}" for index in range(10_000))
-            return client.commit(names, "events", 10) == 0
+            names = (f"{number:030}{index:06}" for index in range(1_000))
+            return client.commit(names, "events", 100) == 0
 
         def add_producer(_: int) -> bool:
             producer = client.producer_id()
             return not any(client.produce("events", PARTITIONS, producer, n) for n in range(2))
 
         counts = list(map(count_until_refused, [add_topic, add_acls, add_groups, add_producer]))
+    budget = re.findall(rb"\nhighwater_memory_limit_bytes (\d+)", get(gateway, "/metrics"))
+    connections = min(CONNECTIONS_MAX, int(budget[0]) // BUDGET_BYTES_PER_CONNECTION)
     with contextlib.ExitStack() as stack:
-        for _ in range(CONNECTIONS):
+        for _ in range(connections):
             stack.enter_context(Client(address)).exchange(frame(API_VERSIONS, b""))
         stack.enter_context(repeating(address, 100, frame(API_VERSIONS, bytes(8 << 20))))
         stack.enter_context(repeating(address, 20, fetch_frame("events", PARTITIONS, 0)))
         browse(gateway)
     return (
         f"{counts[0] * PARTITIONS:,} written partitions, {counts[1] * 1_000:,} ACLs, "
-        f"{counts[2] * 10_000:,} groups of ten offsets, {counts[3]:,} producers"
+        f"{counts[2] * 1_000:,} groups of 100 offsets, {counts[3]:,} producers, "
+        f"{connections:,} connections"
     )
 
 
@@ -100,10 +106,15 @@ def count_until_refused(add: Callable[[int], bool]) -> int:
 
 
 def browse(gateway: str | None) -> None:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     for path in ["/api/v1/groups?limit=10", "/api/v1/overview", "/metrics"] if gateway else []:
-        with opener.open(f"http://{gateway}{path}", timeout=120) as response:
-            response.read()
+        get(gateway, path)
+
+
+def get(gateway: str | None, path: str) -> bytes:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{gateway}{path}", timeout=120) as response:
+        body: bytes = response.read()
+    return body
 
 
 @contextlib.contextmanager
