@@ -20,6 +20,9 @@ use crate::sync::sync_now;
 /// this many, retention finishes them before it rolls further ones.
 const ROLLED_LOGS_MAX: usize = 64;
 
+/// The delay of retention for a log that is being cleaned.
+const CLEANING_RETRY_MS: i64 = 250;
+
 impl Background {
     pub(super) fn apply_retention(&self) {
         // This logs a step of the system clock.
@@ -118,8 +121,11 @@ impl Background {
 
     fn delete_due_segments(&self, partition: &Arc<Partition>) {
         partition.wait_for_descriptors();
-        // A log that is being cleaned is skipped until the next pass.
-        let Some(_cleaning) = partition.cleaning().try_lock() else { return };
+        let Some(_cleaning) = partition.cleaning().try_lock() else {
+            // The next pass would be too late for an operator who is freeing space.
+            let job = Job::RetentionOf(Arc::downgrade(partition));
+            return self.scheduler.schedule(CLEANING_RETRY_MS, job);
+        };
         // Check under the cleaning lock, which topic deletion waits for before it renames the
         // directory.
         if partition.is_offline() || partition.is_retired() {

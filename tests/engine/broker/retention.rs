@@ -236,6 +236,29 @@ async fn a_lowered_retention_does_not_wait_for_the_next_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retention_follows_a_cleaning_without_waiting_for_the_next_check() {
+    let (node, clock) = Node::with_manual_clock();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send("t", 0, Acks::All, &batch(&[(b"old", clock.wall().get() - 1)], None)).await.unwrap();
+    let Lookup::Open(partition) = run.find("t", 0) else { panic!("the log has been written") };
+    {
+        let _cleaning = partition.cleaning().lock();
+        run.configure("t", &[("retention.ms", "0")]);
+        run.broker.background.run_due_jobs();
+    }
+    clock.advance_ms(1_000);
+    let deleted = async {
+        while offset(&run, "t", OffsetQuery::Earliest).await == 0 {
+            run.broker.background.run_due_jobs();
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), deleted).await.expect("the record is deleted");
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_the_records_of_an_open_transaction() {
     let (mut node, clock) = Node::with_manual_clock();
     node.set(&[("transaction.max.timeout.ms", "2000000000")]);
