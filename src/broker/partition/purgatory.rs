@@ -22,7 +22,8 @@ pub struct FetchPurgatory(Mutex<Waiters>);
 
 #[derive(Debug, Default)]
 struct Waiters {
-    fetches: Vec<Registration>,
+    /// In the order of their arrival.
+    fetches: VecDeque<Registration>,
     /// None of them is empty.
     queues: BTreeMap<Competitors, VecDeque<Arc<DelayedFetch>>>,
     /// The sessions in which the partition is idle; allocated on first use.
@@ -61,7 +62,7 @@ pub enum VisibilityChange {
 impl FetchPurgatory {
     /// Registers a delayed fetch that may return up to `bytes_left` bytes from this partition.
     pub fn register(&self, fetch: &Arc<DelayedFetch>, isolation: Isolation, bytes_left: usize) {
-        self.0.lock().fetches.push(Registration {
+        self.0.lock().fetches.push_back(Registration {
             fetch: Arc::clone(fetch),
             isolation,
             bytes_left,
@@ -100,9 +101,13 @@ impl FetchPurgatory {
         self.0.lock().watchers.get_or_insert_default().add(watcher)
     }
 
-    /// Removes a delayed fetch.
+    /// Removes one registration of a delayed fetch. Most fetches end in the order of their arrival,
+    /// so this seldom looks at the others.
     pub fn deregister(&self, fetch: &Arc<DelayedFetch>) {
-        self.0.lock().fetches.retain(|registration| !Arc::ptr_eq(&registration.fetch, fetch));
+        let fetches = &mut self.0.lock().fetches;
+        if let Some(at) = fetches.iter().position(|other| Arc::ptr_eq(&other.fetch, fetch)) {
+            fetches.remove(at);
+        }
     }
 
     /// Credits newly visible bytes to the delayed fetches, and completes those that are satisfied.
