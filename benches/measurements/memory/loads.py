@@ -47,11 +47,11 @@ def idle_consumers(address: str, _gateway: str | None) -> str:
 def fetch_ms(client: Client) -> float:
     request = fetch_frame("busy", PARTITIONS, FETCH_WAIT_MS)
     times = []
-    for _ in range(200):
+    for _ in range(50):
         began = time.monotonic()
         client.exchange(request)
         times.append(time.monotonic() - began)
-        time.sleep(0.02)
+        time.sleep(0.1)
     return statistics.median(times) * 1_000
 
 
