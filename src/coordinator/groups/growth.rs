@@ -57,6 +57,6 @@ pub(super) fn adds_group(shard: &Groups, hard: &GroupsHard, command: &GroupComma
     let is_known = hard.offsets.has_group(group)
         || hard.groups.contains_key(group)
         || hard.streams.contains(group)
-        || shard.classic.get(group).is_some();
+        || shard.classic.contains_key(group);
     !is_known
 }
