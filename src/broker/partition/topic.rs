@@ -89,6 +89,8 @@ pub struct Slot {
     /// The partition is being released, adopted or truncated, so the lack of a log does not mean
     /// that it is empty. Changed under the slot's lock.
     pub(crate) is_withheld: AtomicBool,
+    /// A log directory has held the partition at some time since the slot was created.
+    pub(crate) was_placed: AtomicBool,
 }
 
 /// The state guarded by a slot's lock, which is held while the log is opened.
@@ -196,6 +198,7 @@ impl TopicPartitions {
 
 impl Slot {
     fn new(index: PartitionIndex, directory: Option<Arc<LogDir>>) -> Self {
+        let was_placed = AtomicBool::new(directory.is_some());
         let state = Mutex::new(SlotState { directory, ..SlotState::default() });
         let purgatory = FetchPurgatory::default();
         Self {
@@ -205,6 +208,7 @@ impl Slot {
             purgatory,
             is_missing: AtomicBool::new(false),
             is_withheld: AtomicBool::new(false),
+            was_placed,
         }
     }
 

@@ -24,8 +24,8 @@ impl ClosedPartition {
         let state = topic.partition(self.slot.index).ok_or(OpenPartitionError::Removed)?;
         let assigned = state.directory_of(self.registry.settings.node_id);
         let log_dir = self.registry.placement.place_new_log(assigned)?;
+        self.place_in(&log_dir);
         if assigned.is_none() {
-            self.registry.placement.moved(&self.name(), &log_dir);
             let partition = self.slot.index;
             let assignment =
                 DirectoryAssignment { topic: self.topic.id, partition, directory: log_dir.id() };

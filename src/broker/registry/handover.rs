@@ -116,7 +116,7 @@ impl ClosedPartition {
         let now = log_dir.env().clock.wall();
         partition.tier().postpone_sweep(Timestamp::new(now.get().saturating_add(delay_ms)));
         partition.set_adopted_at(now);
-        self.registry.placement.moved(&name, log_dir);
+        self.place_in(log_dir);
         state.directory = Some(Arc::clone(log_dir));
         this.publish(&partition);
         Ok(())

@@ -2,10 +2,13 @@
 //! create one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use highwater_metadata::Topic;
 use highwater_types::{LeaderEpoch, TopicId};
 
 use super::ClosedPartition;
+use crate::log_dir::LogDir;
 use crate::partition::{FetchPurgatory, Partition};
 
 /// How to read a partition that was not open when it was looked up.
@@ -27,19 +30,31 @@ impl ClosedPartition {
     pub fn readable(&self) -> Readable {
         if self.rejection.is_some() {
             // The attempt to open it reports why it cannot be read.
-            Readable::OnDisk
-        } else if let Some(partition) = self.slot.partition() {
-            Readable::Open(partition)
-        } else if !self.registry.topics.read().contains_key(&self.topic.id) {
-            Readable::Removed
-        } else if self.registry.placement.found(&self.topic.name, self.slot.index).is_none()
-            && self.is_directory_available()
-            && !self.has_moved()
-        {
+            return Readable::OnDisk;
+        }
+        if let Some(partition) = self.slot.partition() {
+            return Readable::Open(partition);
+        }
+        let image = self.registry.metadata.image();
+        let Some(topic) = image.topic_by_id(self.topic.id) else { return Readable::Removed };
+        if !self.is_placed() && self.is_assigned_directory_available(topic) && !self.has_moved() {
             Readable::NoLog(self.leader_epoch)
         } else {
             Readable::OnDisk
         }
+    }
+
+    /// Returns true if a log directory holds the partition. Idle consumers ask this for each of
+    /// their partitions in every fetch, so the slot answers for one that was never placed.
+    fn is_placed(&self) -> bool {
+        self.slot.was_placed.load(Ordering::Acquire)
+            && self.registry.placement.found(&self.topic.name, self.slot.index).is_some()
+    }
+
+    /// Records that `log_dir` holds the partition from now on.
+    pub(super) fn place_in(&self, log_dir: &Arc<LogDir>) {
+        self.slot.was_placed.store(true, Ordering::Release);
+        self.registry.placement.moved(&self.name(), log_dir);
     }
 
     /// Returns false if the partition is assigned to an unavailable log directory, so that it is
@@ -47,9 +62,12 @@ impl ClosedPartition {
     pub(super) fn is_directory_available(&self) -> bool {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id);
-        let state = topic.and_then(|topic| topic.partition(self.slot.index));
-        let node = self.registry.settings.node_id;
-        state.is_none_or(|state| self.registry.placement.is_available(state.directory_of(node)))
+        topic.is_none_or(|topic| self.is_assigned_directory_available(topic))
+    }
+
+    fn is_assigned_directory_available(&self, topic: &Topic) -> bool {
+        let Some(state) = topic.partition(self.slot.index) else { return true };
+        self.registry.placement.is_available(state.directory_of(self.registry.settings.node_id))
     }
 
     /// True if a client knows a leader epoch that this broker of a cluster has not seen yet.
