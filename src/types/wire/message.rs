@@ -1,4 +1,4 @@
-//! Declares the structs of flexible messages that the generated codec lacks.
+//! Declares the structs of stored records, and of messages that the generated codec lacks.
 //!
 //! `wire_structs!` takes the fields in the order of Kafka's schema, and derives the decoder, the
 //! encoder and a memory estimate from them. Unknown tagged fields are skipped.
@@ -13,7 +13,7 @@ use crate::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
 
-/// A value with a wire encoding in flexible versions.
+/// A value with a wire encoding.
 pub trait Wire: Sized {
     fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError>;
 
@@ -57,6 +57,23 @@ macro_rules! primitives {
 
 primitives!(bool i8 i16 u16 i32 i64);
 
+/// An integer whose small negative values can stand for `None`.
+pub trait Number: Wire + Copy + Ord {
+    fn from_i8(value: i8) -> Self;
+}
+
+impl Number for i8 {
+    fn from_i8(value: i8) -> Self {
+        value
+    }
+}
+
+impl Number for i32 {
+    fn from_i8(value: i8) -> Self {
+        value.into()
+    }
+}
+
 macro_rules! numbers {
     ($($type:ident)*) => {$(
         impl Wire for $type {
@@ -66,6 +83,12 @@ macro_rules! numbers {
 
             fn write(&self, w: &mut StructWriter, version: i16) {
                 self.get().write(w, version);
+            }
+        }
+
+        impl Number for $type {
+            fn from_i8(value: i8) -> Self {
+                Self::new(value.into())
             }
         }
     )*};
@@ -248,22 +271,95 @@ impl<T: Nullable> Wire for Option<T> {
     }
 }
 
-/// Declares structs that implement [`Wire`]. A field is `name: Type`, optionally followed by the
-/// versions that have it, as in `[1..]`, and by its default, as in `= -1`.
+/// A pair is a struct of two fields.
+impl<A: Wire, B: Wire> Wire for (A, B) {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        let pair = (A::read(r, version)?, B::read(r, version)?);
+        r.no_tags()?;
+        Ok(pair)
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        self.0.write(w, version);
+        self.1.write(w, version);
+        w.no_tags();
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes() + self.1.heap_bytes()
+    }
+}
+
+/// Encodes a field of type `T` in another way than its [`Wire`] implementation would. The memory of
+/// such a field is not estimated.
+pub trait Encoding<T> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<T, WireError>;
+
+    fn write(value: &T, w: &mut StructWriter, version: i16);
+}
+
+/// Encodes `None` as the number `NONE`.
+pub struct NoneAs<const NONE: i8>;
+
+impl<T: Number, const NONE: i8> Encoding<Option<T>> for NoneAs<NONE> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Option<T>, WireError> {
+        let number = T::read(r, version)?;
+        Ok((number != T::from_i8(NONE)).then_some(number))
+    }
+
+    fn write(value: &Option<T>, w: &mut StructWriter, version: i16) {
+        value.unwrap_or(T::from_i8(NONE)).write(w, version);
+    }
+}
+
+/// Writes `None` as -1, and reads every negative number as `None`.
+pub struct NoneIfNegative;
+
+impl<T: Number> Encoding<Option<T>> for NoneIfNegative {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Option<T>, WireError> {
+        let number = T::read(r, version)?;
+        Ok((number >= T::from_i8(0)).then_some(number))
+    }
+
+    fn write(value: &Option<T>, w: &mut StructWriter, version: i16) {
+        NoneAs::<-1>::write(value, w, version);
+    }
+}
+
+/// Declares structs that implement [`Wire`].
+///
+/// A field is `name: Type`, optionally followed by the versions that have it, as in `[1..]`, by its
+/// [`Encoding`], as in `as NoneAs<-1>`, and by its default, as in `= -1`.
+///
+/// Tagged fields follow the struct in ascending order, as in `tagged { 0 => name: Type, }`. One is
+/// written only in its versions and only if it differs from its default, but read in any version.
 #[macro_export]
 macro_rules! wire_structs {
     ($($(#[$doc:meta])* struct $name:ident {
-        $($(#[$field_doc:meta])* $field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?,)*
-    })*) => {$(
+        $(
+            $(#[$field_doc:meta])*
+            $field:ident: $type:ty $([$versions:expr])? $(as $encoding:ty)? $(= $default:expr)?,
+        )*
+    } $(tagged {
+        $(
+            $(#[$tag_doc:meta])*
+            $tag:literal => $tagged:ident: $tag_type:ty $([$tag_versions:expr])?
+                $(as $tag_encoding:ty)? $(= $tag_default:expr)?,
+        )*
+    })?)*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct $name {
             $($(#[$field_doc])* pub $field: $type,)*
+            $($($(#[$tag_doc])* pub $tagged: $tag_type,)*)?
         }
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: $crate::wire::wire_structs!(@default $($default)?),)* }
+                Self {
+                    $($field: $crate::wire_structs!(@default $($default)?),)*
+                    $($($tagged: $crate::wire_structs!(@default $($tag_default)?),)*)?
+                }
             }
         }
 
@@ -276,24 +372,74 @@ macro_rules! wire_structs {
             ) -> Result<Self, $crate::wire::WireError> {
                 let mut value = Self::default();
                 $(if true $(&& ($versions).contains(&version))? {
-                    value.$field = $crate::wire::Wire::read(r, version)?;
+                    value.$field = $crate::wire_structs!(@codec read $($encoding)?)(r, version)?;
                 })*
-                r.no_tags()?;
+                r.tags(|_tag, _r| {
+                    $($(if _tag == $tag {
+                        value.$tagged =
+                            $crate::wire_structs!(@codec read $($tag_encoding)?)(_r, version)?;
+                        return Ok($crate::wire::TagUse::Read);
+                    })*)?
+                    Ok($crate::wire::TagUse::Unknown)
+                })?;
                 Ok(value)
             }
 
             fn write(&self, w: &mut $crate::wire::StructWriter, version: i16) {
                 $(if true $(&& ($versions).contains(&version))? {
-                    $crate::wire::Wire::write(&self.$field, w, version);
+                    $crate::wire_structs!(@codec write $($encoding)?)(&self.$field, w, version);
                 })*
-                w.no_tags();
+                let mut _tags = $crate::wire::Tags::default();
+                $($(
+                    let default: $tag_type = $crate::wire_structs!(@default $($tag_default)?);
+                    if self.$tagged != default $(&& ($tag_versions).contains(&version))? {
+                        let write = $crate::wire_structs!(@codec write $($tag_encoding)?);
+                        _tags.put($tag, |w| write(&self.$tagged, w, version));
+                    }
+                )*)?
+                w.tags(_tags);
             }
 
             fn heap_bytes(&self) -> usize {
-                0 $(+ $crate::wire::Wire::heap_bytes(&self.$field))*
+                0 $(+ $crate::wire_structs!(@heap self.$field, $($encoding)?))*
+                    $($(+ $crate::wire_structs!(@heap self.$tagged, $($tag_encoding)?))*)?
             }
         }
     )*};
     (@default) => { Default::default() };
     (@default $default:expr) => { $default };
+    (@codec $function:ident) => { $crate::wire::Wire::$function };
+    (@codec $function:ident $encoding:ty) => { <$encoding as $crate::wire::Encoding<_>>::$function };
+    (@heap $value:expr,) => { $crate::wire::Wire::heap_bytes(&$value) };
+    (@heap $value:expr, $encoding:ty) => { 0 };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    wire_structs! {
+        struct Sample {
+            start: Option<Offset> as NoneIfNegative,
+        } tagged {
+            0 => epoch: i32 = -1,
+            3 => leader: Option<BrokerId> [1..] as NoneAs<-2>,
+        }
+    }
+
+    #[test]
+    fn tagged_field_is_written_only_in_its_versions_and_unless_default() {
+        assert_eq!(encode(&Sample::default(), 1), [[0xff; 8].as_slice(), &[0]].concat());
+        let sample = Sample { start: None, epoch: 0, leader: Some(BrokerId::new(-1)) };
+        assert_eq!(encode(&sample, 0)[8..], [1, 0, 4, 0, 0, 0, 0]);
+        assert_eq!(encode(&sample, 1)[8..], [2, 0, 4, 0, 0, 0, 0, 3, 4, 0xff, 0xff, 0xff, 0xff]);
+        assert_eq!(decode(&encode(&sample, 1), 0), Some(sample));
+    }
+
+    #[test]
+    fn unknown_tags_are_skipped_and_sentinels_read_as_none() {
+        let tags = [2, 1, 1, 0xaa, 3, 4, 0xff, 0xff, 0xff, 0xfe];
+        let bytes = [(-7_i64).to_be_bytes().as_slice(), &tags].concat();
+        assert_eq!(decode(&bytes, 1), Some(Sample::default()));
+    }
 }

@@ -16,7 +16,9 @@ mod structs;
 mod writer;
 
 pub use crate::wire_structs;
-pub use message::{Nullable, Wire, WireStruct, decode, encode};
+pub use message::{
+    Encoding, NoneAs, NoneIfNegative, Nullable, Number, Wire, WireStruct, decode, encode,
+};
 pub use reader::{Malformed, Reader, TEXT_BYTES_MAX};
 pub use structs::{StructReader, StructWriter, TagUse, Tags, WireError};
 pub use writer::Writer;

@@ -22,6 +22,9 @@ pub enum WireError {
     /// The value of a tagged field is shorter than its declared size.
     #[error("tagged field {0} has a wrong size")]
     TagSize(u32),
+    /// The code of a share-partition's record state is not one of Kafka's.
+    #[error("unknown delivery state {0}")]
+    DeliveryState(i8),
 }
 
 impl WireError {
@@ -59,6 +62,11 @@ impl<'a> StructReader<'a> {
     /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.0.rest()
+    }
+
+    /// Discards the unread bytes.
+    pub fn skip_rest(&mut self) {
+        *self = Self::new(&[]);
     }
 
     pub fn i8(&mut self) -> Result<i8> {
@@ -279,9 +287,9 @@ impl StructWriter {
         self.0.len(None);
     }
 
-    /// Ends a struct with the given tagged fields. The version must be flexible.
+    /// Ends a struct with the given tagged fields. An inflexible version must have none.
     pub fn tags(&mut self, tags: Tags) {
-        assert!(self.0.is_flexible(), "inflexible versions have no tagged fields");
+        assert!(self.0.is_flexible() || tags.count == 0, "inflexible versions have no tags");
         self.0.tag_count(tags.count);
         self.raw(tags.fields.0.as_slice());
     }
