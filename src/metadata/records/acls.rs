@@ -7,7 +7,7 @@ use highwater_security::acl::{Acl, AclFields};
 use highwater_types::Uuid;
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{FRAME_VERSION, MetadataRecord, OpaqueChange, OpaqueKey};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
 
 const ADD: u32 = 18;
 const REMOVE: u32 = 19;
@@ -33,10 +33,7 @@ impl MetadataRecord {
 }
 
 fn record(kind: u32, id: Uuid, rest: impl FnOnce(&mut StructWriter)) -> MetadataRecord {
-    let mut w = StructWriter::default();
-    for number in [FRAME_VERSION, kind, 0] {
-        w.unsigned_varint(number);
-    }
+    let mut w = start_frame(kind, 0);
     w.uuid(id);
     rest(&mut w);
     w.no_tags();
@@ -50,10 +47,7 @@ fn record(kind: u32, id: Uuid, rest: impl FnOnce(&mut StructWriter)) -> Metadata
 
 /// Interprets a whole record, including its frame. `None` if it has a code that is unknown.
 pub(crate) fn decode(value: &[u8]) -> Option<Acl> {
-    let mut r = StructReader::new(value);
-    for _frame_field in 0..3 {
-        r.unsigned_varint().ok()?;
-    }
+    let mut r = skip_frame(value).ok()?;
     Acl::from_fields(body(&mut r).ok()?.1).ok()
 }
 

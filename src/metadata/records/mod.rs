@@ -15,7 +15,7 @@ pub(super) mod tokens;
 mod topics;
 mod versions;
 
-use highwater_types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
+use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
 use highwater_types::{BrokerId, ProducerId, TopicId};
 
 pub use brokers::{
@@ -80,31 +80,35 @@ pub enum MetadataRecord {
     Opaque(OpaqueChange),
 }
 
-/// Sets or, without a value, deletes a config.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigRecord {
-    /// 2 topic, 4 broker, 16 client metrics, 32 group.
-    pub resource_type: i8,
-    /// Empty for the cluster-wide default.
-    pub resource_name: String,
-    pub name: String,
-    /// New value.
-    pub value: Option<String>,
-}
+wire_structs! {
+    /// Sets or, without a value, deletes a config.
+    struct ConfigRecord {
+        /// 2 topic, 4 broker, 16 client metrics, 32 group.
+        resource_type: i8,
+        /// Empty for the cluster-wide default.
+        resource_name: String,
+        name: String,
+        value: Option<String>,
+    }
 
-/// Finalizes a feature level. Level 0 removes the feature.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FeatureLevel {
-    pub name: String,
-    pub level: i16,
-}
+    /// Finalizes a feature level. Level 0 removes the feature.
+    struct FeatureLevel {
+        name: String,
+        level: i16,
+    }
 
-/// Marks the producer ids below `next_producer_id` as allocated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerIds {
-    pub broker_id: BrokerId,
-    pub broker_epoch: i64,
-    pub next_producer_id: ProducerId,
+    /// Marks the producer ids below `next_producer_id` as allocated.
+    #[derive(Copy)]
+    struct ProducerIds {
+        broker_id: BrokerId,
+        broker_epoch: i64,
+        next_producer_id: ProducerId,
+    }
+
+    /// The name with which a transaction begins, or the reason for which it is aborted.
+    struct TransactionNote {} tagged {
+        0 => text: Option<String>,
+    }
 }
 
 /// A record together with its schema version.
@@ -136,20 +140,17 @@ impl Versioned {
     /// `value`.
     pub fn decode(value: &[u8]) -> Result<Self, RecordError> {
         let mut reader = StructReader::new(value);
-        let mut header = || reader.unsigned_varint();
-        let malformed =
-            |kind, version| move |source| RecordError::Malformed { kind, version, source };
-        let frame = header().map_err(malformed(0, 0))?;
+        let frame = reader.unsigned_varint().map_err(malformed(0, 0))?;
         if frame != FRAME_VERSION {
             return Err(RecordError::Frame(frame));
         }
-        let kind = header().map_err(malformed(0, 0))?;
-        let version = header().map_err(malformed(kind, 0))?;
+        let kind = reader.unsigned_varint().map_err(malformed(0, 0))?;
+        let version = reader.unsigned_varint().map_err(malformed(kind, 0))?;
         if version > newest_version(kind).ok_or(RecordError::Unknown { kind, version })? {
             return Err(RecordError::Unknown { kind, version });
         }
-        let record =
-            decode_body(kind, version, value, &mut reader).map_err(malformed(kind, version))?;
+        let record = decode_body(kind, schema_version(version), value, &mut reader)
+            .map_err(malformed(kind, version))?;
         match reader.rest().len() {
             0 => Ok(Self { version, record }),
             trailing => Err(RecordError::Trailing(trailing)),
@@ -161,13 +162,36 @@ impl Versioned {
         if let MetadataRecord::Opaque(opaque) = &self.record {
             return opaque.value.to_vec();
         }
-        let mut writer = StructWriter::default();
-        writer.unsigned_varint(FRAME_VERSION);
-        writer.unsigned_varint(kind_of(&self.record));
-        writer.unsigned_varint(self.version);
-        encode_body(&self.record, self.version, &mut writer);
+        let mut writer = start_frame(kind_of(&self.record), self.version);
+        encode_body(&self.record, schema_version(self.version), &mut writer);
         writer.into_bytes()
     }
+}
+
+fn malformed(kind: u32, version: u32) -> impl FnOnce(WireError) -> RecordError {
+    move |source| RecordError::Malformed { kind, version, source }
+}
+
+fn schema_version(version: u32) -> i16 {
+    i16::try_from(version).unwrap_or(i16::MAX)
+}
+
+/// Returns a writer for the body of a record.
+fn start_frame(kind: u32, version: u32) -> StructWriter {
+    let mut writer = StructWriter::default();
+    for number in [FRAME_VERSION, kind, version] {
+        writer.unsigned_varint(number);
+    }
+    writer
+}
+
+/// Returns a reader for the body of a record.
+fn skip_frame(value: &[u8]) -> Result<StructReader<'_>, WireError> {
+    let mut reader = StructReader::new(value);
+    for _ in ["frame version", "type", "version"] {
+        reader.unsigned_varint()?;
+    }
+    Ok(reader)
 }
 
 /// Newest version of each schema as of Kafka 4.4.
@@ -206,53 +230,54 @@ fn kind_of(record: &MetadataRecord) -> u32 {
 
 fn decode_body(
     kind: u32,
-    version: u32,
+    version: i16,
     value: &[u8],
     r: &mut StructReader<'_>,
 ) -> Result<MetadataRecord, WireError> {
     Ok(match kind {
-        0 => MetadataRecord::RegisterBroker(RegisterBroker::decode(r, version)?),
-        1 => MetadataRecord::UnregisterBroker(UnregisterBroker::decode(r)?),
-        2 => MetadataRecord::Topic(TopicRecord::decode(r)?),
-        3 => MetadataRecord::Partition(PartitionRecord::decode(r, version)?),
-        4 => MetadataRecord::Config(ConfigRecord::decode(r)?),
-        5 => MetadataRecord::PartitionChange(PartitionChange::decode(r)?),
-        7 | 8 => MetadataRecord::Fence(FencedChange::decode(r, kind == 7)?),
+        0 => MetadataRecord::RegisterBroker(Wire::read(r, version)?),
+        1 => MetadataRecord::UnregisterBroker(Wire::read(r, version)?),
+        2 => MetadataRecord::Topic(Wire::read(r, version)?),
+        3 => MetadataRecord::Partition(Wire::read(r, version)?),
+        4 => MetadataRecord::Config(Wire::read(r, version)?),
+        5 => MetadataRecord::PartitionChange(Wire::read(r, version)?),
+        7 | 8 => {
+            let (broker_id, broker_epoch) = Wire::read(r, version)?;
+            MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: kind == 7 })
+        }
         9 => MetadataRecord::RemoveTopic(single_field(r, StructReader::uuid)?),
-        12 => MetadataRecord::FeatureLevel(FeatureLevel::decode(r)?),
-        15 => MetadataRecord::ProducerIds(ProducerIds::decode(r)?),
-        17 => MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange::decode(r)?),
+        12 => MetadataRecord::FeatureLevel(Wire::read(r, version)?),
+        15 => MetadataRecord::ProducerIds(Wire::read(r, version)?),
+        17 => MetadataRecord::BrokerRegistrationChange(Wire::read(r, version)?),
         20 => single_field(r, |_| Ok(MetadataRecord::NoOp))?,
-        23 => MetadataRecord::BeginTransaction { name: tagged_text(r)? },
+        23 => MetadataRecord::BeginTransaction { name: TransactionNote::read(r, version)?.text },
         24 => single_field(r, |_| Ok(MetadataRecord::EndTransaction))?,
-        25 => MetadataRecord::AbortTransaction { reason: tagged_text(r)? },
+        25 => MetadataRecord::AbortTransaction { reason: TransactionNote::read(r, version)?.text },
         28 => MetadataRecord::ClearElr { topic: single_field(r, StructReader::string)? },
         _ => MetadataRecord::Opaque(OpaqueChange::decode(kind, value, r)?),
     })
 }
 
-fn encode_body(record: &MetadataRecord, version: u32, w: &mut StructWriter) {
+fn encode_body(record: &MetadataRecord, version: i16, w: &mut StructWriter) {
     match record {
-        MetadataRecord::RegisterBroker(record) => record.encode(w, version),
-        MetadataRecord::UnregisterBroker(record) => record.encode(w),
-        MetadataRecord::Topic(record) => record.encode(w),
-        MetadataRecord::Partition(record) => record.encode(w, version),
-        MetadataRecord::Config(record) => record.encode(w),
-        MetadataRecord::PartitionChange(record) => record.encode(w, version),
-        MetadataRecord::Fence(record) => record.encode(w),
+        MetadataRecord::RegisterBroker(record) => record.write(w, version),
+        MetadataRecord::UnregisterBroker(record) => record.write(w, version),
+        MetadataRecord::Topic(record) => record.write(w, version),
+        MetadataRecord::Partition(record) => record.write(w, version),
+        MetadataRecord::Config(record) => record.write(w, version),
+        MetadataRecord::PartitionChange(record) => record.write(w, version),
+        MetadataRecord::Fence(record) => (record.broker_id, record.broker_epoch).write(w, version),
         MetadataRecord::RemoveTopic(id) => {
             w.uuid(*id);
             w.no_tags();
         }
-        MetadataRecord::FeatureLevel(record) => record.encode(w),
-        MetadataRecord::ProducerIds(record) => record.encode(w),
-        MetadataRecord::BrokerRegistrationChange(record) => record.encode(w, version),
+        MetadataRecord::FeatureLevel(record) => record.write(w, version),
+        MetadataRecord::ProducerIds(record) => record.write(w, version),
+        MetadataRecord::BrokerRegistrationChange(record) => record.write(w, version),
         MetadataRecord::NoOp | MetadataRecord::EndTransaction => w.no_tags(),
         MetadataRecord::BeginTransaction { name: text }
         | MetadataRecord::AbortTransaction { reason: text } => {
-            let mut tags = Tags::default();
-            tags.put_some(0, text.as_deref(), |w, text| w.string(text));
-            w.tags(tags);
+            TransactionNote { text: text.clone() }.write(w, version);
         }
         MetadataRecord::ClearElr { topic } => {
             w.string(topic);
@@ -271,73 +296,6 @@ fn single_field<'a, T>(
     let value = field(r)?;
     r.no_tags()?;
     Ok(value)
-}
-
-/// Decodes a body with a single tagged, nullable string.
-fn tagged_text(r: &mut StructReader<'_>) -> Result<Option<String>, WireError> {
-    let mut text = None;
-    r.tags(|tag, r| {
-        if tag != 0 {
-            return Ok(TagUse::Unknown);
-        }
-        text = r.nullable_string()?;
-        Ok(TagUse::Read)
-    })?;
-    Ok(text)
-}
-
-impl ConfigRecord {
-    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
-        let record = Self {
-            resource_type: r.i8()?,
-            resource_name: r.string()?,
-            name: r.string()?,
-            value: r.nullable_string()?,
-        };
-        r.no_tags()?;
-        Ok(record)
-    }
-
-    fn encode(&self, w: &mut StructWriter) {
-        w.i8(self.resource_type);
-        w.string(&self.resource_name);
-        w.string(&self.name);
-        w.nullable_string(self.value.as_deref());
-        w.no_tags();
-    }
-}
-
-impl FeatureLevel {
-    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
-        let record = Self { name: r.string()?, level: r.i16()? };
-        r.no_tags()?;
-        Ok(record)
-    }
-
-    fn encode(&self, w: &mut StructWriter) {
-        w.string(&self.name);
-        w.i16(self.level);
-        w.no_tags();
-    }
-}
-
-impl ProducerIds {
-    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
-        let record = Self {
-            broker_id: BrokerId::new(r.i32()?),
-            broker_epoch: r.i64()?,
-            next_producer_id: ProducerId::new(r.i64()?),
-        };
-        r.no_tags()?;
-        Ok(record)
-    }
-
-    fn encode(&self, w: &mut StructWriter) {
-        w.i32(self.broker_id.get());
-        w.i64(self.broker_epoch);
-        w.i64(self.next_producer_id.get());
-        w.no_tags();
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use highwater_types::Uuid;
-use highwater_types::wire::{StructReader, StructWriter, WireError};
+use highwater_types::wire::{StructReader, Wire, WireError, wire_structs};
+
+use super::{Endpoint, SupportedFeature, start_frame};
 
 /// The key of a preserved record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,10 +42,7 @@ impl OpaqueChange {
     /// Builds an `UnregisterControllerRecord` of version 0.
     pub(crate) fn unregister_controller(id: i32) -> Self {
         let kind = UNREGISTER_CONTROLLER;
-        let mut w = StructWriter::default();
-        for number in [super::FRAME_VERSION, kind, 0] {
-            w.unsigned_varint(number);
-        }
+        let mut w = start_frame(kind, 0);
         w.i32(id);
         w.no_tags();
         let key = Some(OpaqueKey::Controller(id));
@@ -57,7 +56,7 @@ impl OpaqueChange {
         r: &mut StructReader<'_>,
     ) -> Result<Self, WireError> {
         let (key, removes) = match kind {
-            10 => (Some(token(r)?), false),
+            10 => (Some(OpaqueKey::Token(super::tokens::decode_body(r)?.id)), false),
             26 => (Some(OpaqueKey::Token(r.string()?)), true),
             11 => (Some(scram(r)?), false),
             22 => (Some(OpaqueKey::Scram(r.string()?, r.i8()?)), true),
@@ -67,36 +66,19 @@ impl OpaqueChange {
             }
             18 => (Some(OpaqueKey::Acl(super::acls::body(r)?.0)), false),
             19 => (Some(OpaqueKey::Acl(r.uuid()?)), true),
-            27 => (Some(controller(r)?), false),
-            UNREGISTER_CONTROLLER => {
-                let key = OpaqueKey::Controller(r.i32()?);
-                skip_rest(r);
-                return Ok(Self { kind, key: Some(key), removes: true, value: value.into() });
-            }
+            27 => (Some(OpaqueKey::Controller(RegisterController::read(r, 0)?.id)), false),
+            UNREGISTER_CONTROLLER => (Some(OpaqueKey::Controller(r.i32()?)), true),
             _ => (None, false),
         };
-        match key {
-            Some(_) => r.no_tags()?,
-            // The schema is not known, so the remaining bytes are all body.
-            None => skip_rest(r),
+        match kind {
+            // Its tagged fields have been read.
+            27 => {}
+            // Without a known schema, the remaining bytes are all body.
+            _ if key.is_none() || kind == UNREGISTER_CONTROLLER => r.skip_rest(),
+            _ => r.no_tags()?,
         }
         Ok(Self { kind, key, removes, value: value.into() })
     }
-}
-
-fn skip_rest(r: &mut StructReader<'_>) {
-    *r = StructReader::new(&[]);
-}
-
-/// `DelegationTokenRecord`: owner, requester, renewers, issue, maximum and expiration time, id.
-fn token(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
-    r.string()?;
-    r.string()?;
-    r.array_of(|r| r.string().map(drop))?;
-    for _ in 0..3 {
-        r.i64()?;
-    }
-    Ok(OpaqueKey::Token(r.string()?))
 }
 
 /// `UserScramCredentialRecord`: name, mechanism, salt, stored key, server key, iterations.
@@ -109,23 +91,12 @@ fn scram(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     Ok(key)
 }
 
-/// `RegisterControllerRecord`: id, incarnation, migration flag, end points, features.
-fn controller(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
-    let key = OpaqueKey::Controller(r.i32()?);
-    r.uuid()?;
-    r.bool()?;
-    r.array_of(|r| {
-        r.string()?;
-        r.string()?;
-        r.u16()?;
-        r.i16()?;
-        r.no_tags()
-    })?;
-    r.array_of(|r| {
-        r.string()?;
-        r.i16()?;
-        r.i16()?;
-        r.no_tags()
-    })?;
-    Ok(key)
+wire_structs! {
+    struct RegisterController {
+        id: i32,
+        incarnation_id: Uuid,
+        zk_migration_ready: bool,
+        endpoints: Vec<Endpoint>,
+        features: Vec<SupportedFeature>,
+    }
 }

@@ -7,7 +7,7 @@
 use highwater_security::quota::{Entity, Quota};
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{FRAME_VERSION, MetadataRecord, OpaqueChange, OpaqueKey};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
 
 const KIND: u32 = 14;
 
@@ -15,10 +15,7 @@ const KIND: u32 = 14;
 pub(crate) fn change(entity: &Entity, key: &str, value: Option<f64>) -> MetadataRecord {
     let mut parts: Vec<_> = entity.parts().collect();
     parts.sort_unstable();
-    let mut w = StructWriter::default();
-    for number in [FRAME_VERSION, KIND, 0] {
-        w.unsigned_varint(number);
-    }
+    let mut w = start_frame(KIND, 0);
     w.array_of(&parts, |w, (entity_type, name)| {
         w.string(entity_type);
         w.nullable_string(*name);
@@ -38,10 +35,7 @@ pub(crate) fn change(entity: &Entity, key: &str, value: Option<f64>) -> Metadata
 
 /// Decodes a record that sets a quota. Returns `None` if this release does not know its entity.
 pub(crate) fn decode(record: &[u8]) -> Option<Quota> {
-    let mut r = StructReader::new(record);
-    for _ in ["frame version", "type", "version"] {
-        r.unsigned_varint().ok()?;
-    }
+    let mut r = skip_frame(record).ok()?;
     let Body { parts, key, value, .. } = Body::decode(&mut r).ok()?;
     Some(Quota { entity: Entity::parse(parts).ok()?, key: key.to_owned(), value })
 }

@@ -7,9 +7,9 @@
 //! ```
 
 use highwater_security::sasl::scram::{ScramCredential, ScramMechanism, ScramUser};
-use highwater_types::wire::{StructReader, StructWriter, WireError};
+use highwater_types::wire::{StructWriter, WireError};
 
-use super::{FRAME_VERSION, MetadataRecord, OpaqueChange, OpaqueKey};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
 
 const UPSERT: u32 = 11;
 const REMOVE: u32 = 22;
@@ -30,10 +30,7 @@ pub fn remove(name: &str, mechanism: ScramMechanism) -> MetadataRecord {
 
 /// Decodes the value of an [`upsert`] record.
 pub fn decode(value: &[u8]) -> Result<ScramCredential, WireError> {
-    let mut r = StructReader::new(value);
-    for _ in ["frame version", "type", "version"] {
-        r.unsigned_varint()?;
-    }
+    let mut r = skip_frame(value)?;
     r.text()?;
     r.i8()?;
     Ok(ScramCredential {
@@ -50,10 +47,7 @@ fn record(
     mechanism: ScramMechanism,
     rest: impl FnOnce(&mut StructWriter),
 ) -> MetadataRecord {
-    let mut w = StructWriter::default();
-    for number in [FRAME_VERSION, kind, 0] {
-        w.unsigned_varint(number);
-    }
+    let mut w = start_frame(kind, 0);
     w.string(name);
     w.i8(mechanism as i8);
     rest(&mut w);

@@ -11,7 +11,7 @@ use highwater_security::sasl::DelegationToken;
 use highwater_types::Timestamp;
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{FRAME_VERSION, OpaqueChange, OpaqueKey};
+use super::{OpaqueChange, OpaqueKey, skip_frame, start_frame};
 
 const UPSERT: u32 = 10;
 const REMOVE: u32 = 26;
@@ -34,13 +34,14 @@ pub(crate) fn remove(id: &str) -> OpaqueChange {
 
 /// Decodes the value of an [`upsert`] record.
 pub(crate) fn decode(value: &[u8]) -> Result<DelegationToken, WireError> {
-    let mut r = StructReader::new(value);
-    for _ in ["frame version", "type", "version"] {
-        r.unsigned_varint()?;
-    }
+    decode_body(&mut skip_frame(value)?)
+}
+
+/// Reads the fields of an [`upsert`] record, without its tags.
+pub(super) fn decode_body(r: &mut StructReader<'_>) -> Result<DelegationToken, WireError> {
     Ok(DelegationToken {
-        owner: principal(&mut r)?,
-        requester: principal(&mut r)?,
+        owner: principal(r)?,
+        requester: principal(r)?,
         renewers: r.array_of(principal)?,
         issued_at: Timestamp::new(r.i64()?),
         lifetime_ends_at: Timestamp::new(r.i64()?),
@@ -56,10 +57,7 @@ fn principal(r: &mut StructReader<'_>) -> Result<Principal, WireError> {
 }
 
 fn record(kind: u32, id: &str, before_id: impl FnOnce(&mut StructWriter)) -> OpaqueChange {
-    let mut w = StructWriter::default();
-    for number in [FRAME_VERSION, kind, 0] {
-        w.unsigned_varint(number);
-    }
+    let mut w = start_frame(kind, 0);
     before_id(&mut w);
     w.string(id);
     w.no_tags();
