@@ -4,10 +4,12 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
+use highwater_types::wire::{Nullable, StructReader, StructWriter, Wire, WireError};
+
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(Arc<str>);
 
         impl $name {
@@ -31,6 +33,26 @@ macro_rules! name {
         impl From<&str> for $name {
             fn from(text: &str) -> Self {
                 Self::new(text)
+            }
+        }
+
+        impl Wire for $name {
+            fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+                r.text().map(Self::new)
+            }
+
+            fn write(&self, w: &mut StructWriter, _: i16) {
+                w.string(&self.0);
+            }
+        }
+
+        impl Nullable for $name {
+            fn read_nullable(r: &mut StructReader<'_>, _: i16) -> Result<Option<Self>, WireError> {
+                Ok(r.nullable_text()?.map(Self::new))
+            }
+
+            fn write_nullable(value: Option<&Self>, w: &mut StructWriter, _: i16) {
+                w.nullable_string(value.map(Self::as_str));
             }
         }
 

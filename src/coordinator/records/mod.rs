@@ -14,7 +14,7 @@ pub(crate) mod streams_group;
 #[cfg(test)]
 mod tests;
 
-use highwater_types::wire::{StructReader, StructWriter, WireError};
+use highwater_types::wire::{Encoding, StructReader, StructWriter, Wire, WireError};
 use highwater_types::{PartitionIndex, TopicName};
 
 use super::machine::{InvalidRecord, KeyValue};
@@ -23,6 +23,7 @@ pub use classic_group::{ClassicGroupMember, ClassicGroupValue};
 pub use consumer_group::{
     AssignedTopic, ClassicMemberMetadata, ConsumerGroupValue, ConsumerMemberValue,
     CurrentAssignmentValue, RegularExpressionValue, TargetAssignmentValue, TargetMemberValue,
+    TargetTopic,
 };
 pub use offset_commit::OffsetCommitValue;
 pub(crate) use share_group::{
@@ -61,7 +62,7 @@ pub enum GroupRecord {
 }
 
 /// The value of one record type.
-trait RecordValue: Sized {
+trait RecordValue: Wire {
     /// The newest version that can be decoded.
     const NEWEST: i16 = 0;
     /// The first version in the flexible encoding.
@@ -72,9 +73,25 @@ trait RecordValue: Sized {
         0
     }
 
-    fn encode(&self, version: i16, w: &mut StructWriter);
+    /// Writes what the declaration of the struct cannot express, after its fields.
+    fn finish_writing(&self, _version: i16, _w: &mut StructWriter) {}
 
-    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError>;
+    /// Completes a value whose declared fields have been read.
+    fn finish_reading(&mut self, _version: i16, _r: &mut StructReader<'_>) {}
+}
+
+/// Topic names. Kafka accepts any string here; invalid names are dropped.
+struct ValidNames;
+
+impl Encoding<Vec<TopicName>> for ValidNames {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Vec<TopicName>, WireError> {
+        let names = r.array_of(|r| r.text().map(|name| TopicName::new(name).ok()))?;
+        Ok(names.into_iter().flatten().collect())
+    }
+
+    fn write(names: &Vec<TopicName>, w: &mut StructWriter, _: i16) {
+        w.array_of(names, |w, name| w.string(name.as_str()));
+    }
 }
 
 /// Serializes a record exactly as Kafka 4.4 does.
@@ -187,7 +204,8 @@ fn encode_value<V: RecordValue>(value: Option<&V>) -> Option<Vec<u8>> {
     let flexible = version >= V::FIRST_FLEXIBLE;
     let mut writer = if flexible { StructWriter::default() } else { StructWriter::inflexible() };
     writer.i16(version);
-    value.encode(version, &mut writer);
+    value.write(&mut writer, version);
+    value.finish_writing(version, &mut writer);
     Some(writer.into_bytes())
 }
 
@@ -202,7 +220,9 @@ fn decode_value<V: RecordValue>(value: Option<&[u8]>) -> Result<Option<V>, Decod
     let body = &bytes[size_of::<i16>()..];
     let mut reader =
         if flexible { StructReader::new(body) } else { StructReader::inflexible(body) };
-    Ok(Some(V::decode(version, &mut reader)?))
+    let mut value = V::read(&mut reader, version)?;
+    value.finish_reading(version, &mut reader);
+    Ok(Some(value))
 }
 
 /// A value of type 4 that lists no topic.

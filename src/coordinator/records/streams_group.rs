@@ -2,9 +2,7 @@
 //! Type 20 has the layout of type 6. The streams group APIs use the same structs for topologies,
 //! tasks and endpoints.
 
-use highwater_types::wire::{
-    StructReader, StructWriter, TagUse, Tags, Wire, WireError, wire_structs,
-};
+use highwater_types::wire::{StructReader, wire_structs};
 
 use super::{
     DecodeError, RecordValue, TargetAssignmentValue, decode_value, decode_with, encode_value,
@@ -40,42 +38,22 @@ pub(crate) enum StreamsEntry {
 /// Stands for a topology epoch where there is none.
 pub(crate) const NO_TOPOLOGY_EPOCH: i32 = -1;
 
-/// Type 17.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StreamsEpochValue {
-    pub(crate) epoch: i32,
-    /// The hash of the topology's topics.
-    pub(crate) metadata_hash: i64,
-    /// The topology's epoch if all its topics were in order.
-    pub(crate) validated_topology_epoch: i32,
-    /// The settings that the assignment of this epoch depends on.
-    pub(crate) assignment_configs: Option<Vec<Property>>,
-    /// The state of Kafka's topology description plugin, which is only preserved.
-    pub(crate) stored_description_epoch: i32,
-    pub(crate) failed_description_epoch: i32,
-}
-
-impl StreamsEpochValue {
-    /// The state of a group before its first record.
-    pub(crate) const INITIAL: Self = Self {
-        epoch: 1,
-        metadata_hash: 0,
-        validated_topology_epoch: NO_TOPOLOGY_EPOCH,
-        assignment_configs: None,
-        stored_description_epoch: NO_TOPOLOGY_EPOCH,
-        failed_description_epoch: NO_TOPOLOGY_EPOCH,
-    };
-}
-
-/// Some tasks of one subtopology, with the epoch in which each was assigned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AssignedTaskIds {
-    pub(crate) tasks: TaskIds,
-    /// Only for active tasks, and only since Kafka 4.2.
-    pub(crate) epochs: Option<Vec<i32>>,
-}
-
 wire_structs! {
+    /// Type 17. The default is the state of a group before its first record.
+    struct StreamsEpochValue {
+        epoch: i32 = 1,
+        /// The hash of the topology's topics.
+        metadata_hash: i64,
+    } tagged {
+        /// The topology's epoch if all its topics were in order.
+        0 => validated_topology_epoch: i32 = NO_TOPOLOGY_EPOCH,
+        /// The settings that the assignment of this epoch depends on.
+        1 => assignment_configs: Option<Vec<Property>>,
+        /// The state of Kafka's topology description plugin, which is only preserved.
+        2 => stored_description_epoch: i32 = NO_TOPOLOGY_EPOCH,
+        3 => failed_description_epoch: i32 = NO_TOPOLOGY_EPOCH,
+    }
+
     /// Type 19.
     struct StreamsMemberValue {
         instance_id: Option<String>,
@@ -108,6 +86,15 @@ wire_structs! {
         active_pending_revocation: Vec<AssignedTaskIds>,
         standby_pending_revocation: Vec<AssignedTaskIds>,
         warmup_pending_revocation: Vec<AssignedTaskIds>,
+    }
+
+    /// Some tasks of one subtopology.
+    struct AssignedTaskIds {
+        subtopology_id: String,
+        partitions: Vec<i32>,
+    } tagged {
+        /// The epoch in which each was assigned. Only for active tasks, and only since Kafka 4.2.
+        0 => epochs: Option<Vec<i32>>,
     }
 
     /// Type 23: the topics that an application reads and the internal topics that it needs.
@@ -230,74 +217,8 @@ impl StreamsGroupRecord {
     }
 }
 
-macro_rules! record_values {
-    ($($value:ty),*) => {$(
-        impl RecordValue for $value {
-            fn encode(&self, version: i16, w: &mut StructWriter) {
-                self.write(w, version);
-            }
-
-            fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
-                Self::read(r, version)
-            }
-        }
-    )*};
-}
-
-record_values!(StreamsMemberValue, TaskLists, StreamsAssignmentValue, Topology);
-
-impl RecordValue for StreamsEpochValue {
-    fn encode(&self, version: i16, w: &mut StructWriter) {
-        w.i32(self.epoch);
-        w.i64(self.metadata_hash);
-        let unless_default = |epoch| Some(epoch).filter(|epoch| *epoch != NO_TOPOLOGY_EPOCH);
-        let mut tags = Tags::default();
-        tags.put_some(0, unless_default(self.validated_topology_epoch), StructWriter::i32);
-        tags.put_some(1, self.assignment_configs.as_ref(), |w, configs| configs.write(w, version));
-        tags.put_some(2, unless_default(self.stored_description_epoch), StructWriter::i32);
-        tags.put_some(3, unless_default(self.failed_description_epoch), StructWriter::i32);
-        w.tags(tags);
-    }
-
-    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
-        let mut value = Self { epoch: r.i32()?, metadata_hash: r.i64()?, ..Self::INITIAL };
-        r.tags(|tag, r| {
-            match tag {
-                0 => value.validated_topology_epoch = r.i32()?,
-                1 => value.assignment_configs = Wire::read(r, version)?,
-                2 => value.stored_description_epoch = r.i32()?,
-                3 => value.failed_description_epoch = r.i32()?,
-                _ => return Ok(TagUse::Unknown),
-            }
-            Ok(TagUse::Read)
-        })?;
-        Ok(value)
-    }
-}
-
-impl Wire for AssignedTaskIds {
-    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
-        let tasks = TaskIds { subtopology_id: r.string()?, partitions: Wire::read(r, version)? };
-        let mut epochs = None;
-        r.tags(|tag, r| {
-            if tag != 0 {
-                return Ok(TagUse::Unknown);
-            }
-            epochs = Wire::read(r, version)?;
-            Ok(TagUse::Read)
-        })?;
-        Ok(Self { tasks, epochs })
-    }
-
-    fn write(&self, w: &mut StructWriter, version: i16) {
-        w.string(&self.tasks.subtopology_id);
-        self.tasks.partitions.write(w, version);
-        let mut tags = Tags::default();
-        tags.put_some(0, self.epochs.as_ref(), |w, epochs| epochs.write(w, version));
-        w.tags(tags);
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.tasks.heap_bytes() + self.epochs.heap_bytes()
-    }
-}
+impl RecordValue for StreamsEpochValue {}
+impl RecordValue for StreamsMemberValue {}
+impl RecordValue for TaskLists {}
+impl RecordValue for StreamsAssignmentValue {}
+impl RecordValue for Topology {}

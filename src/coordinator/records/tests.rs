@@ -200,7 +200,7 @@ fn as_kafka_prints(record: &GroupRecord) -> (Value, Value) {
         R::TargetMember { group, member, value } => {
             let value = value
                 .as_ref()
-                .map(|value| json!({"topicPartitions": assigned(&value.topic_partitions)}));
+                .map(|value| json!({"topicPartitions": target(&value.topic_partitions)}));
             (member_key(group, member), json!(value))
         }
         R::CurrentAssignment { group, member, value } => {
@@ -277,6 +277,16 @@ fn current_assignment(value: &CurrentAssignmentValue) -> Value {
         "assignedPartitions": assigned(&value.assigned_partitions),
         "partitionsPendingRevocation": assigned(&value.partitions_pending_revocation),
     })
+}
+
+fn target(topics: &[TargetTopic]) -> Value {
+    let topics = topics.iter().map(|topic| {
+        json!({
+            "topicId": topic.topic_id.to_string(),
+            "partitions": topic.partitions.iter().map(|p| p.get()).collect::<Vec<_>>(),
+        })
+    });
+    topics.collect()
 }
 
 fn assigned(topics: &[AssignedTopic]) -> Value {

@@ -150,7 +150,8 @@ pub(super) fn reconcile(
             } else {
                 current.previous_epoch
             },
-            assigned: to_value(&assigned),
+            assigned: partitions::target_to_record(&assigned),
+            ..ShareAssignmentValue::default()
         };
         write(turn, id, ShareGroupEntry::Current(member.clone(), Some(value)));
     }

@@ -218,7 +218,7 @@ impl ShareGroup {
                 let current = value.as_ref().map(|value| CurrentAssignment {
                     epoch: value.member_epoch,
                     previous_epoch: value.previous_member_epoch,
-                    assigned: partitions::target_from_record(&value.assigned.topic_partitions),
+                    assigned: partitions::target_from_record(&value.assigned),
                 });
                 let bytes = |current: &CurrentAssignment| size_of_val(current.assigned.as_slice());
                 put(&mut self.current, id, current, total, bytes);

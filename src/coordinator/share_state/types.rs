@@ -4,6 +4,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_types::wire::{
+    Encoding, NoneAs, StructReader, StructWriter, Wire, WireError, wire_structs,
+};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
 /// Identifies a share-partition: one partition as one share group sees it.
@@ -41,15 +44,40 @@ pub enum DeliveryState {
     Archived,
 }
 
-/// Consecutive offsets with the same state, delivery count and annotation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateBatch {
-    pub first: Offset,
-    /// Inclusive.
-    pub last: Offset,
-    pub state: DeliveryState,
-    pub delivery_count: i16,
-    pub annotation: Option<Arc<Annotation>>,
+impl Wire for DeliveryState {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        match r.i8()? {
+            // 1 is "acquired". A lock does not survive a restart.
+            0 | 1 => Ok(Self::Available),
+            2 => Ok(Self::Acknowledged),
+            3 => Ok(Self::Archiving),
+            4 => Ok(Self::Archived),
+            other => Err(WireError::DeliveryState(other)),
+        }
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.i8(match self {
+            Self::Available => 0,
+            Self::Acknowledged => 2,
+            Self::Archiving => 3,
+            Self::Archived => 4,
+        });
+    }
+}
+
+wire_structs! {
+    /// Consecutive offsets with the same state, delivery count and annotation.
+    struct StateBatch {
+        first: Offset,
+        /// Inclusive.
+        last: Offset,
+        state: DeliveryState = DeliveryState::Available,
+        delivery_count: i16,
+    } tagged {
+        /// Our own field, which Kafka skips. The tag is "HW", far above those that Kafka assigns.
+        0x4857 => annotation: Option<Arc<Annotation>> as VersionedAnnotation,
+    }
 }
 
 impl StateBatch {
@@ -80,6 +108,30 @@ pub struct Annotation {
     pub not_before: Option<Timestamp>,
     /// For the dead letters of archiving records.
     pub reason: Option<Arc<str>>,
+}
+
+/// `version i8, not before i64, reason nullable string`. Another version is skipped.
+struct VersionedAnnotation;
+
+const ANNOTATION_VERSION: i8 = 1;
+
+impl Encoding<Option<Arc<Annotation>>> for VersionedAnnotation {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Option<Arc<Annotation>>, WireError> {
+        if r.i8()? != ANNOTATION_VERSION {
+            r.skip_rest();
+            return Ok(None);
+        }
+        let not_before = NoneAs::<-1>::read(r, version)?;
+        let reason = r.nullable_text()?.map(Arc::from);
+        Ok(Some(Arc::new(Annotation { not_before, reason })))
+    }
+
+    fn write(annotation: &Option<Arc<Annotation>>, w: &mut StructWriter, version: i16) {
+        let annotation = annotation.as_ref().expect("a tagged field is omitted at its default");
+        w.i8(ANNOTATION_VERSION);
+        NoneAs::<-1>::write(&annotation.not_before, w, version);
+        w.nullable_string(annotation.reason.as_deref());
+    }
 }
 
 /// The state of a share-partition, or a change to it.

@@ -324,18 +324,6 @@ impl Tags {
         self.fields.unsigned_varint(len);
         self.fields.raw(bytes);
     }
-
-    /// Adds a field unless `value` is `None`.
-    pub fn put_some<T>(
-        &mut self,
-        tag: u32,
-        value: Option<T>,
-        write: impl FnOnce(&mut StructWriter, T),
-    ) {
-        if let Some(value) = value {
-            self.put(tag, |w| write(w, value));
-        }
-    }
 }
 
 #[cfg(test)]

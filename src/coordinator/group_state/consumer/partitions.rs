@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use highwater_types::{PartitionIndex, TopicId};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as ReportedTopic;
 
-use crate::records::AssignedTopic;
+use crate::records::{AssignedTopic, TargetTopic};
 
 /// A partition identified by topic id (Kafka's `TopicIdPartition`). 20 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,8 +55,8 @@ pub(crate) fn topics(assigned: &[AssignedPartition]) -> impl Iterator<Item = Top
     assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(|chunk| chunk[0].id.topic)
 }
 
-pub(crate) fn target_from_record(topics: &[AssignedTopic]) -> Target {
-    let partitions_of = |topic: &AssignedTopic| {
+pub(crate) fn target_from_record(topics: &[TargetTopic]) -> Target {
+    let partitions_of = |topic: &TargetTopic| {
         let id = topic.topic_id;
         let of_topic =
             move |partition: &PartitionIndex| TopicIdPartition { topic: id, partition: *partition };
@@ -68,11 +68,10 @@ pub(crate) fn target_from_record(topics: &[AssignedTopic]) -> Target {
     target
 }
 
-pub(crate) fn target_to_record(target: &[TopicIdPartition]) -> Vec<AssignedTopic> {
-    let topic = |chunk: &[TopicIdPartition]| AssignedTopic {
+pub(crate) fn target_to_record(target: &[TopicIdPartition]) -> Vec<TargetTopic> {
+    let topic = |chunk: &[TopicIdPartition]| TargetTopic {
         topic_id: chunk[0].topic,
         partitions: chunk.iter().map(|at| at.partition).collect(),
-        assignment_epochs: Vec::new(),
     };
     target.chunk_by(|a, b| a.topic == b.topic).map(topic).collect()
 }

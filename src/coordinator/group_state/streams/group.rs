@@ -103,7 +103,7 @@ const INITIAL_TARGET: TargetAssignmentValue =
 impl Default for StreamsGroup {
     fn default() -> Self {
         Self {
-            metadata: StreamsEpochValue::INITIAL,
+            metadata: StreamsEpochValue::default(),
             target_epoch: INITIAL_TARGET,
             topology: None,
             members: BTreeMap::new(),
@@ -169,7 +169,9 @@ impl StreamsGroup {
     pub(super) fn apply(&mut self, entry: &StreamsEntry) {
         use StreamsEntry as E;
         match entry {
-            E::Epoch(value) => self.metadata = value.clone().unwrap_or(StreamsEpochValue::INITIAL),
+            E::Epoch(value) => {
+                self.metadata = value.clone().unwrap_or(StreamsEpochValue::default())
+            }
             E::TargetEpoch(value) => self.target_epoch = value.clone().unwrap_or(INITIAL_TARGET),
             E::Topology(value) => self.set_topology(value.as_ref()),
             E::Target(id, value) => {

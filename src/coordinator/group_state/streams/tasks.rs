@@ -40,20 +40,22 @@ impl Tasks {
 
     /// `lists` is in the order of [`Role::ALL`].
     pub(crate) fn from_lists(lists: [&[TaskIds]; 3]) -> Self {
-        let of_role = |(role, list): (Role, &[TaskIds])| {
-            list.iter().flat_map(tasks_of).map(|task| ((role, task), 0)).collect::<Vec<_>>()
-        };
-        Self(Role::ALL.into_iter().zip(lists).flat_map(of_role).collect())
+        let mut all = Self::default();
+        for (role, list) in Role::ALL.into_iter().zip(lists) {
+            for TaskIds { subtopology_id, partitions } in list {
+                all.0.extend(tasks_of(subtopology_id, partitions).map(|task| ((role, task), 0)));
+            }
+        }
+        all
     }
 
     /// An active task without a recorded epoch counts as assigned in `member_epoch`.
     pub(crate) fn from_assigned(lists: [&[AssignedTaskIds]; 3], member_epoch: i32) -> Self {
         let mut all = Self::default();
         for (role, list) in Role::ALL.into_iter().zip(lists) {
-            for AssignedTaskIds { tasks, epochs } in list {
-                let epochs =
-                    epochs.as_ref().filter(|epochs| epochs.len() == tasks.partitions.len());
-                for (index, task) in tasks_of(tasks).enumerate() {
+            for AssignedTaskIds { subtopology_id, partitions, epochs } in list {
+                let epochs = epochs.as_ref().filter(|epochs| epochs.len() == partitions.len());
+                for (index, task) in tasks_of(subtopology_id, partitions).enumerate() {
                     all.insert(role, task, epochs.map_or(member_epoch, |epochs| epochs[index]));
                 }
             }
@@ -88,9 +90,8 @@ impl Tasks {
     }
 
     pub(crate) fn to_lists(&self) -> TaskLists {
-        let [active, standby, warmup] = self
-            .to_assigned()
-            .map(|list| list.into_iter().map(|assigned| assigned.tasks).collect());
+        let [active, standby, warmup] =
+            self.to_assigned().map(|list| list.into_iter().map(without_epochs).collect());
         TaskLists { active, standby, warmup }
     }
 
@@ -99,13 +100,15 @@ impl Tasks {
         let mut lists: [Vec<AssignedTaskIds>; 3] = Default::default();
         for (role, task, epoch) in self.iter() {
             let list = &mut lists[role as usize];
-            if list.last().is_none_or(|last| last.tasks.subtopology_id != *task.subtopology) {
-                let subtopology_id = task.subtopology.to_string();
-                let tasks = TaskIds { subtopology_id, partitions: Vec::new() };
-                list.push(AssignedTaskIds { tasks, epochs: (role == Role::Active).then(Vec::new) });
+            if list.last().is_none_or(|last| last.subtopology_id != *task.subtopology) {
+                list.push(AssignedTaskIds {
+                    subtopology_id: task.subtopology.to_string(),
+                    partitions: Vec::new(),
+                    epochs: (role == Role::Active).then(Vec::new),
+                });
             }
             let last = list.last_mut().expect("pushed above");
-            last.tasks.partitions.push(task.partition);
+            last.partitions.push(task.partition);
             last.epochs.iter_mut().for_each(|epochs| epochs.push(epoch));
         }
         lists
@@ -117,9 +120,11 @@ impl Tasks {
     }
 }
 
-fn tasks_of(ids: &TaskIds) -> impl Iterator<Item = Task> {
-    let subtopology = Arc::<str>::from(ids.subtopology_id.as_str());
-    ids.partitions
-        .iter()
-        .map(move |&partition| Task { subtopology: subtopology.clone(), partition })
+fn without_epochs(assigned: AssignedTaskIds) -> TaskIds {
+    TaskIds { subtopology_id: assigned.subtopology_id, partitions: assigned.partitions }
+}
+
+fn tasks_of(subtopology: &str, partitions: &[i32]) -> impl Iterator<Item = Task> {
+    let subtopology = Arc::<str>::from(subtopology);
+    partitions.iter().map(move |&partition| Task { subtopology: subtopology.clone(), partition })
 }
