@@ -26,7 +26,8 @@ SUPERSEDED = {("d5ea003", "clean_each_asked_s"), ("d5ea003", "killed_each_asked_
 
 
 def write_pages(results):
-    rows = list(results.rows())
+    # The figures of a disturbed case stay in results.json, and on no page, until it is measured again.
+    rows = [row for row in results.rows() if not row.loud]
     FIGURES.write_text(json.dumps(results.document(), indent=1) + "\n")
     FIGURES.with_suffix(".svg").write_text(plot(rows))
     for path, tables in (FULL_PAGE, page_tables), (SUMMARY_PAGE, summary_tables):

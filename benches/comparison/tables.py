@@ -9,18 +9,17 @@ from harness.tools import ROOT
 from .results import Results, Row, number
 
 INSTRUCTIONS = ROOT / "benches" / "instructions.json"
-NOT_MEASURED = "Not measured yet."
+NOT_MEASURED = "No undisturbed measurement is recorded."
 PAIRINGS = {"defaults": "defaults", "os": "without fsync", "fsync": "with fsync"}
 # Case, figure and title of the rows in README.md.
 README_DEFAULTS = (
     ("raw-one-record", "records_per_s", "Produce, one 100 B record per request (records/s)"),
     ("raw-1024B-b16K", "records_per_s", "Produce, 1 KiB records, 6 partitions (records/s)"),
-    ("raw-50-partitions", "records_per_s", "Produce, 100 B records, 1,000 partitions (records/s)"),
+    ("raw-16-partitions", "records_per_s", "Produce, 100 B records, 64 partitions (records/s)"),
     ("new-partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
 )
 README_OS = (
-    ("raw-1024B-p6-c8", "records_per_s", "Produce, 1 KiB records, 64 KiB batches (records/s)"),
-    ("raw-1024B-p6-c8", "broker_us_per_record", "Broker CPU for that load (µs/record)"),
+    ("raw-1024B-b64K", "records_per_s", "Produce, 1 KiB records, 64 KiB batches (records/s)"),
     ("start", "answer_ms", "Startup on an empty directory (ms)"),
     ("start", "memory_mib", "Memory when idle (MiB)"),
 )
@@ -30,19 +29,19 @@ SUMMARY = {
         ("raw-50-partitions", "records_per_s"),
         ("raw-16-partitions", "records_per_s"),
         ("raw-1024B-b16K", "records_per_s"),
-        ("raw-1024B-b64K", "records_per_s"),
+        ("raw-100B-b64K", "records_per_s"),
         ("rate-1000-partitions", "ack_p99_ms"),
         ("raw-one-record", "records_per_s"),
         ("new-partitions", "create_s"),
         ("new-partitions", "first_records_s"),
     },
     "os": {
-        ("raw-1024B-p6-c8", "records_per_s"),
-        ("raw-1024B-p6-c8", "broker_us_per_record"),
+        ("raw-1024B-b64K", "records_per_s"),
+        ("raw-100B-b16K", "records_per_s"),
         ("client-lz4", "records_per_s"),
         ("rate-20k-100B", "ack_p50_ms"),
         ("rate-20k-100B", "ack_p99_ms"),
-        ("catch-up", "readers4_gb_per_s"),
+        ("catch-up-ethernet", "readers4_gb_per_s"),
         ("start", "answer_ms"),
         ("start", "memory_mib"),
     },
@@ -54,7 +53,7 @@ def summary_tables(results: Results, rows: list[Row]) -> dict[str, str]:
 
     def table(pairing: str) -> str:
         shown = [row for row in rows if row.durability == pairing and key(row) in SUMMARY[pairing]]
-        return metric_table([*broker_names(results), "Ratio (range)"], shown, measurements)
+        return comparison_table(broker_names(results), shown)
 
     return {pairing: table(pairing) for pairing in SUMMARY}
 
@@ -71,7 +70,7 @@ def page_tables(results: Results, rows: list[Row]) -> dict[str, str]:
     only_os = [row for row in select("main", "os") if key(row) not in beside_defaults]
     return {
         "defaults": defaults_table(names, select("main", "defaults"), with_os),
-        "cold": metric_table([*names, "Ratio (range)"], select("cold", "defaults"), measurements),
+        "cold": comparison_table(names, select("cold", "defaults")),
         "minute": comparison_table(names, select("minute", "defaults")),
         "tools": comparison_table(names, select("tools", "defaults")),
         "os": comparison_table(names, only_os),
@@ -90,7 +89,7 @@ def readme_tables(results: Results, rows: list[Row]) -> str:
 
     def table(pairing: str, shown: Iterable[tuple[str, str, str]]) -> str:
         lines = [
-            [marked(title, row), middle(row.ours), middle(row.theirs)]
+            [title, middle(row.ours), middle(row.theirs)]
             for case, figure, title in shown
             if (row := found.get((pairing, case, figure)))
         ]
@@ -106,23 +105,20 @@ def readme_tables(results: Results, rows: list[Row]) -> str:
     cases = {case for case, _, _ in (*README_DEFAULTS, *README_OS)}
     runs = (results.runs[row.case, row.durability] for row in rows if row.case.name in cases)
     commits = {run.commit for run in runs}
-    return (
-        f"{tables}Measured at {', '.join(sorted(commits))}. "
-        "† marks a case that other processes disturbed, whose times are unreliable.\n"
-    )
+    return f"{tables}Measured at {', '.join(sorted(commits))}.\n"
 
 
 def defaults_table(names: list[str], rows: list[Row], with_os: dict[tuple[str, str], Row]) -> str:
     def cells(row: Row) -> list[str]:
         other = with_os.get(key(row))
-        return [*comparison(row), *([middle(other.ours), ratio(other)] if other else ["", ""])]
+        return [*measurements(row), *([middle(other.ours), ratio(other)] if other else ["", ""])]
 
-    head = [*names, "Ratio (range)", "Target", f"{names[0]} with `os`", "Ratio with `os`"]
+    head = [*names, "Ratio (range)", f"{names[0]} with `os`", "Ratio with `os`"]
     return metric_table(head, rows, cells)
 
 
 def comparison_table(names: list[str], rows: list[Row]) -> str:
-    return metric_table([*names, "Ratio (range)", "Target"], rows, comparison)
+    return metric_table([*names, "Ratio (range)"], rows, measurements)
 
 
 def cores_table(rows: list[Row], with_os: dict[tuple[str, str], Row]) -> str:
@@ -135,16 +131,14 @@ def cores_table(rows: list[Row], with_os: dict[tuple[str, str], Row]) -> str:
 
 def bare_table(rows: list[Row]) -> str:
     bare = {row.case.name: middle(row.ours) for row in rows if not row.bar.quotient}
-    lines = [
-        [title(row), bare[row.case.name], middle(row.ours), target(row)]
-        for row in rows
-        if row.bar.quotient
-    ]
-    return markdown(["Workload", "Bare server CPU, µs/record", "Highwater ÷ bare", "Target"], lines)
+    quotients = (row for row in rows if row.bar.quotient)
+    lines = [[row.case.title, bare[row.case.name], middle(row.ours)] for row in quotients]
+    return markdown(["Workload", "Bare server CPU, µs/record", "Highwater ÷ bare"], lines)
 
 
 def kfake_table(results: Results) -> str:
-    rows = [row for row in results.rows("kfake") if row.theirs and row.bar.table == "main"]
+    compared = (row for row in results.rows("kfake") if row.theirs and not row.loud)
+    rows = [row for row in compared if row.bar.table == "main"]
 
     def cells(row: Row) -> list[str]:
         return [PAIRINGS[row.durability], middle(row.theirs), ratio(row)]
@@ -164,6 +158,8 @@ def command_table(results: Results) -> str:
     """Pairings of a case share a line if they have the same rounds and commit."""
     pairings: dict[tuple[str, ...], list[str]] = {}
     for case, pairing, runs in results.ordered():
+        if runs.is_loud:
+            continue
         rounds = min(map(len, runs.brokers.values()), default=0)
         line = case.name, f"`{' '.join(map(str, case.load))}`", str(rounds), runs.commit
         pairings.setdefault(line, []).append(pairing)
@@ -175,13 +171,10 @@ def metric_table(head: list[str], rows: list[Row], cells: Callable[[Row], list[s
     """Names a workload only in its first row."""
     lines, previous = [], None
     for row in rows:
-        lines.append(["" if row.case == previous else title(row), row.bar.title, *cells(row)])
+        workload = "" if row.case == previous else row.case.title
+        lines.append([workload, row.bar.title, *cells(row)])
         previous = row.case
     return markdown(["Workload", "Metric", *head], lines)
-
-
-def comparison(row: Row) -> list[str]:
-    return [*measurements(row), target(row)]
 
 
 def measurements(row: Row) -> list[str]:
@@ -192,24 +185,12 @@ def key(row: Row) -> tuple[str, str]:
     return row.case.name, row.bar.figure
 
 
-def title(row: Row) -> str:
-    return marked(row.case.title, row)
-
-
-def marked(text: str, row: Row) -> str:
-    return f"{text} †" if row.loud else text
-
-
 def middle(values: list[float]) -> str:
     return str(number(median(values))) if values else ""
 
 
 def ratio(row: Row) -> str:
     return str(row.ratio_text) if len(row.ratios) > 1 else middle(row.ratios)
-
-
-def target(row: Row) -> str:
-    return f"{row.must_be}{', **missed**' if row.verdict == 'falls short' else ''}"
 
 
 def broker_names(results: Results) -> list[str]:
