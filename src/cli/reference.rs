@@ -20,8 +20,6 @@ accepts.
 |---|---|
 ";
 
-const ARGUMENTS: &str = "\n| Argument | Description |\n|---|---|\n";
-
 /// An option that this many commands have is described once, under "Shared options".
 const SHARED_COMMANDS_MIN: usize = 8;
 
@@ -51,8 +49,7 @@ fn page() -> String {
 
     let mut page = INTRODUCTION.to_owned();
     page.extend(root.get_subcommands().map(index_row));
-    page += "\n## Shared options\n\nEach command names those that it takes.\n";
-    page += ARGUMENTS;
+    page += "\n## Shared options\n\nEach command names those that it takes.\n\n";
     page.extend(shared.iter().map(|row| row.text.as_str()));
     page += &connection_options(&sections);
     for (index, section) in sections.iter().enumerate() {
@@ -108,7 +105,7 @@ fn index_row(command: &Command) -> String {
 fn connection_options(sections: &[Section]) -> String {
     let mut text = format!(
         "\n## {HEADING}\n\nEvery command that takes the shared option `--broker` also takes these. \
-         See [connecting.md](../security/connecting.md).\n{ARGUMENTS}"
+         See [connecting.md](../security/connecting.md).\n\n"
     );
     let client = sections.iter().find(|section| has_connection_options(section));
     let arguments = client.expect("some commands are clients").command.get_arguments();
@@ -160,7 +157,7 @@ fn arguments_text(section: &Section, earlier: &[Section], shared: &[Row]) -> Str
     }
     let mut text = String::new();
     if !own.is_empty() {
-        text += ARGUMENTS;
+        text.push('\n');
         text.extend(own.iter().map(|row| row.text.as_str()));
     }
     text + &references
@@ -188,11 +185,12 @@ fn mentions(rows: &[&Row]) -> String {
 fn argument_row(arg: &Arg) -> Row {
     let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
     let mut mention = arg.get_long().map(|long| format!("`--{long}`"));
-    let mut description = table_cell(&arg.get_help().unwrap_or_default().to_string()) + ".";
+    let mut description = without_period(&arg.get_help().unwrap_or_default().to_string()) + ".";
     if arg.get_action().takes_values() {
         for value in arg.get_possible_values() {
-            let help = table_cell(&value.get_help().unwrap_or_default().to_string());
-            description += &format!("<br>`{}`: {help}", value.get_name());
+            let help = without_period(&value.get_help().unwrap_or_default().to_string());
+            let separator = if help.is_empty() { "" } else { ": " };
+            description += &format!("<br>`{}`{separator}{help}", value.get_name());
         }
         for value in arg.get_default_values() {
             description += &format!("<br>Default: `{}`", value.to_string_lossy().escape_default());
@@ -206,11 +204,11 @@ fn argument_row(arg: &Arg) -> Row {
     if let Some(variable) = arg.get_env() {
         description += &format!("<br>Environment: `{}`", variable.to_string_lossy());
     }
-    Row { mention, text: format!("| {short}`{arg}` | {description} |\n") }
+    Row { mention, text: format!("- {short}`{arg}`: {description}\n") }
 }
 
-fn table_cell(text: &str) -> String {
-    escape(text.trim_end_matches('.')).replace('|', "\\|")
+fn without_period(text: &str) -> String {
+    escape(text.trim_end_matches('.'))
 }
 
 /// Escapes Markdown syntax outside code spans.
