@@ -14,7 +14,7 @@ effective value.
 
 [Configuration](../operations/configuration.md) describes the sources of settings, their precedence, and the configurations that fail startup.
 
-An integer is a plain number. A size is in bytes, or has a unit such as `KiB`, `MiB` or `GiB`. A duration is in milliseconds, or has a unit
+A range without a type is of plain integers. A size is in bytes, or has a unit such as `KiB`, `MiB` or `GiB`. A duration is in milliseconds, or has a unit
 such as `ms`, `s`, `m`, `h` or `d`.
 
 Highwater listens on 127.0.0.1:9092 and stores its data in `./highwater-data`, unless the properties file is that of a Kafka node.
@@ -80,7 +80,22 @@ fn write_broker_table(page: &mut String, title: &str, settings: &[Setting]) {
             Scope::Broker(Update::PerBroker) => " Dynamic only in Kafka.",
             Scope::Broker(Update::ClusterWide) => " Dynamic.",
         };
-        let _ = writeln!(page, "{} {}{update} |", first_cells(setting), setting.doc);
+        let _ = writeln!(page, "{} {}{update} |", first_cells(setting), description(setting));
+    }
+}
+
+/// A broker synonym refers to its topic or group setting instead of repeating the description.
+fn description(setting: &Setting) -> String {
+    let mut resources = table::TOPIC.iter().chain(table::GROUP);
+    let described = resources
+        .find(|other| other.doc == setting.doc && other.synonyms().contains(&setting.name));
+    match described {
+        Some(other) => {
+            let scope =
+                if matches!(other.scope, Scope::Topic { .. }) { "topics" } else { "groups" };
+            format!("The default of [`{}`](#{scope}).", other.name)
+        }
+        None => setting.doc.to_owned(),
     }
 }
 
@@ -107,14 +122,15 @@ fn first_cells(setting: &Setting) -> String {
     format!("| `{}` | {} | {default} |", setting.name, shown_values(setting))
 }
 
-/// The head of the page lists the units, which `accepted` repeats for each setting.
+/// The head of the page explains ranges and units, which `accepted` does for each setting.
 fn shown_values(setting: &Setting) -> String {
+    let bounds = setting.valid.to_string();
     let kind = match setting.kind {
+        Kind::Short | Kind::Int | Kind::Long if !bounds.is_empty() => return bounds,
         Kind::Bytes => "a size",
         Kind::Millis => "a duration",
         _ => return accepted(setting),
     };
-    let bounds = setting.valid.to_string();
     if bounds.is_empty() { kind.to_owned() } else { format!("{kind}, {bounds}") }
 }
 
