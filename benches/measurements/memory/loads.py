@@ -15,6 +15,9 @@ PARTITIONS = 1_000
 PRODUCERS = 1_000
 IDLE_CONSUMERS = 300
 FETCH_WAIT_MS = 500
+FETCHES = 50
+FETCH_SECONDS_MAX = 20
+"""An overloaded broker gets fewer fetches."""
 GROUPS = 800_000
 CONNECTIONS_MAX = 5_000
 BUDGET_BYTES_PER_CONNECTION = 64 << 10
@@ -46,8 +49,8 @@ def idle_consumers(address: str, _gateway: str | None) -> str:
 
 def fetch_ms(client: Client) -> float:
     request = fetch_frame("busy", PARTITIONS, FETCH_WAIT_MS)
-    times = []
-    for _ in range(50):
+    times: list[float] = []
+    while len(times) < FETCHES and sum(times) < FETCH_SECONDS_MAX:
         began = time.monotonic()
         client.exchange(request)
         times.append(time.monotonic() - began)
