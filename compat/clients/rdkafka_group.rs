@@ -31,7 +31,8 @@ impl ClientContext for AssignmentPrinter {}
 impl ConsumerContext for AssignmentPrinter {
     fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Assign(assigned) = rebalance {
-            let mut owned: Vec<i32> = assigned.elements().iter().map(|it| it.partition()).collect();
+            let mut owned: Vec<i32> =
+                assigned.elements().iter().map(|element| element.partition()).collect();
             owned.sort_unstable();
             let owned: Vec<String> = owned.iter().map(i32::to_string).collect();
             println!("assigned {}", owned.join(","));

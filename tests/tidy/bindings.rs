@@ -1,4 +1,4 @@
-//! Bindings that are short but hard to read: several values in one `let`, and the name `it`.
+//! A binding that is short but hard to read: several values in one `let`.
 
 use syn::visit::{self, Visit};
 
@@ -30,14 +30,6 @@ impl<'ast> Visit<'ast> for Bindings<'_> {
         }
         visit::visit_local(self, local);
     }
-
-    fn visit_pat_ident(&mut self, pattern: &'ast syn::PatIdent) {
-        if pattern.ident == "it" {
-            let line = pattern.ident.span().start().line;
-            self.violations.push(format!("{}:{line}: name `it` after what it holds", self.path));
-        }
-        visit::visit_pat_ident(self, pattern);
-    }
 }
 
 #[cfg(test)]
@@ -50,11 +42,4 @@ fn a_tuple_that_is_built_only_to_be_taken_apart_is_reported() {
     assert_eq!(violations("let (a, b) = (1, 2);"), 1);
     assert_eq!(violations("let (a, b) = pair();"), 0);
     assert_eq!(violations("let (Some(a), Some(b)) = (a, b) else { return };"), 0);
-}
-
-#[test]
-fn the_name_it_is_reported() {
-    assert_eq!(violations("segments.map(|it| it.len());"), 1);
-    assert_eq!(violations("segments.map(|(_, it)| it.len());"), 1);
-    assert_eq!(violations("segments.map(|segment| segment.len());"), 0);
 }

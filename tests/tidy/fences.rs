@@ -1,4 +1,7 @@
 //! Fences: external crates and parts of the standard library that only some modules may use.
+//!
+//! These are the rules that the tools cannot express. `clippy.toml` forbids single functions, such
+//! as those that spawn or read a clock, and `deny.toml` confines crates that no test needs.
 
 use crate::source::Source;
 
@@ -34,8 +37,6 @@ const FENCES: &[Fence] = &[
     fence(&["kafka_protocol", "ResponseError"], Only(&[]), "use types::ErrorCode"),
     fence(&["kafka_protocol", "error"], Only(&[]), "use types::ErrorCode"),
     fence(&["tokio"], NotIn(&["types/", "config/", "records/", "log/"]), "these know no runtime"),
-    fence(&["etcd_client"], Only(&["metadata/"]), "agreement is a metadata store"),
-    fence(&["object_store"], Only(&["storage/"]), "objects are storage"),
     fence(&["axum"], HTTP, "HTTP"),
     fence(&["hyper"], HTTP, "HTTP"),
     fence(&["tower"], HTTP, "HTTP"),
@@ -48,17 +49,8 @@ const FENCES: &[Fence] = &[
     fence(&["rustix", "fs"], ENV, "files go through env::FileSystem"),
     fence(&["getrandom"], ENV, "random bytes come from env::Random"),
     fence(&["rand"], ENV, "random bytes come from env::Random"),
-    fence(&["std", "thread", "spawn"], ENV, "threads come from env"),
     fence(&["std", "thread", "Builder"], ENV, "threads come from env"),
-    fence(&["thread", "spawn"], ENV, "threads come from env"),
-    fence(&["tokio", "spawn"], ENV, "tasks come from env"),
-    fence(&["tokio", "task", "spawn"], ENV, "tasks come from env"),
-    fence(&["tokio", "task", "spawn_blocking"], ENV, "tasks come from env"),
-    fence(&["task", "spawn"], ENV, "tasks come from env"),
-    fence(&["task", "spawn_blocking"], ENV, "tasks come from env"),
     fence(&["tokio", "time"], ENV, "timers come from env::Clock"),
-    fence(&["Instant", "now"], ENV, "clocks are env::Clock"),
-    fence(&["SystemTime", "now"], ENV, "clocks are env::Clock"),
     fence(&["tracing", "trace"], LOGGING, USE_LOGGING),
     fence(&["tracing", "debug"], LOGGING, USE_LOGGING),
     fence(&["tracing", "info"], LOGGING, USE_LOGGING),
@@ -66,7 +58,19 @@ const FENCES: &[Fence] = &[
     fence(&["tracing", "error"], LOGGING, USE_LOGGING),
     fence(&["tracing", "event"], LOGGING, USE_LOGGING),
     fence(&["tracing", "*"], LOGGING, USE_LOGGING),
-    fence(&["std", "process", "exit"], Only(&["main.rs"]), "the composition root ends the process"),
+    fence(&["clippy", "disallowed_methods"], ENV, "only env may suppress this lint"),
+];
+
+/// The lints that product code must not suppress.
+const MANDATORY_LINTS: &[&str] = &[
+    "dbg_macro",
+    "disallowed_names",
+    "exit",
+    "print_stderr",
+    "print_stdout",
+    "todo",
+    "too_many_lines",
+    "unimplemented",
 ];
 
 const fn fence(path: &'static [&'static str], inside: Inside, why: &'static str) -> Fence {
@@ -74,7 +78,7 @@ const fn fence(path: &'static [&'static str], inside: Inside, why: &'static str)
 }
 
 impl Fence {
-    /// Crates match at the start of a path. Longer paths such as `Instant::now` also match at its
+    /// Crates match at the start of a path. Longer paths such as `std::fs` also match at its
     /// end, however they were imported.
     fn catches(&self, segments: &[String]) -> bool {
         let starts = segments.len() >= self.path.len()
@@ -109,6 +113,12 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
             let path = mention.segments.join("::");
             violations.push(format!("{}:{}: {path}: {}", source.path, mention.line, fence.why));
         }
+        if let [tool, lint] = &mention.segments[..]
+            && tool == "clippy"
+            && MANDATORY_LINTS.contains(&lint.as_str())
+        {
+            violations.push(format!("{}:{}: do not suppress {lint}", source.path, mention.line));
+        }
     }
     violations.dedup();
     violations
@@ -125,14 +135,10 @@ fn what_is_fenced_is_caught_however_it_is_written() {
     assert_eq!(violations("src/kafka/x.rs", "use kafka_protocol::records::Record;"), 1);
     assert_eq!(violations("src/log/x.rs", "use tokio::sync::Notify;"), 1);
     assert_eq!(violations("src/log/x.rs", "use std::{fs, io};"), 1);
-    assert_eq!(violations("src/log/x.rs", "use std::time::Instant; fn f() { Instant::now(); }"), 1);
-    assert_eq!(violations("src/log/x.rs", "fn f() { std::time::SystemTime::now(); }"), 1);
     assert_eq!(violations("src/broker/x.rs", "use tokio::time::sleep;"), 1);
     assert_eq!(violations("src/kafka/x.rs", "use axum::Router;"), 1);
-    assert_eq!(violations("src/broker/x.rs", "fn f() { x!(tokio::spawn(g())); }"), 1);
-    assert_eq!(violations("src/broker/x.rs", "use std::thread; fn f() { thread::spawn(g); }"), 1);
+    assert_eq!(violations("src/broker/x.rs", "fn f() { x!(tokio::time::sleep(d)); }"), 1);
     assert_eq!(violations("src/broker/x.rs", "fn f() { getrandom::fill(b); }"), 1);
-    assert_eq!(violations("src/kafka/x.rs", "fn f() { std::process::exit(1); }"), 1);
 }
 
 #[test]
@@ -141,6 +147,14 @@ fn only_the_wrappers_use_the_logging_macros_of_tracing() {
     assert_eq!(violations("src/env/x.rs", "fn f() { ::tracing::error!(\"x\"); }"), 1);
     assert_eq!(violations("src/log/x.rs", "use tracing::*;"), 1);
     assert_eq!(violations("src/log/x.rs", "use highwater_observe::{info, warn};"), 0);
+}
+
+#[test]
+fn product_code_does_not_suppress_the_projects_lints() {
+    let suppressing = |lint: &str| format!("#[expect(clippy::{lint})] fn f() {{}}");
+    assert_eq!(violations("src/log/x.rs", &suppressing("disallowed_methods")), 1);
+    assert_eq!(violations("src/env/x.rs", &suppressing("disallowed_methods")), 0);
+    assert_eq!(violations("src/env/x.rs", &suppressing("print_stdout")), 1);
 }
 
 #[test]

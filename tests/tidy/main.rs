@@ -1,5 +1,6 @@
 //! Enforces the structure that `ARCHITECTURE.md` describes: layers, fences, import cycles, sizes of
-//! files and functions, forbidden macros, links, and the completeness of every API.
+//! files, links, and the completeness of every API. A rule that Clippy or cargo-deny can express
+//! belongs in `clippy.toml`, the workspace's lints or `deny.toml` instead.
 //!
 //! Each rule is a function from sources to violations, with unit tests on small inputs.
 
@@ -33,7 +34,6 @@ struct Findings {
     deployment: Vec<String>,
     fences: Vec<String>,
     sizes: Vec<String>,
-    words: Vec<String>,
 }
 
 fn findings() -> &'static Findings {
@@ -49,7 +49,6 @@ fn findings() -> &'static Findings {
             deployment: each(deployment::check),
             fences: each(fences::check),
             sizes: each(sizes::check),
-            words: each(words::check_product),
         }
     })
 }
@@ -98,18 +97,23 @@ fn a_single_node_and_a_cluster_share_their_operations() {
 }
 
 #[test]
-fn files_and_functions_stay_small() {
+fn files_and_parameter_lists_stay_small() {
     expect_none(&findings().sizes);
 }
 
 #[test]
-fn each_value_has_its_own_binding_and_a_name() {
+fn each_value_has_its_own_binding() {
     expect_none(&findings().bindings);
 }
 
 #[test]
-fn nothing_unfinished_ships() {
-    expect_none(&findings().words);
+fn every_crate_has_the_workspaces_lints() {
+    let tree = Tree::of_project();
+    let mut manifests = tree.files(&["toml"]);
+    manifests.retain(|path| path.starts_with("src/") || path == "Cargo.toml");
+    assert!(manifests.len() > 10, "the manifests were not found");
+    manifests.retain(|path| !tree.read(path).contains("[lints]\nworkspace = true\n"));
+    expect_none(&manifests);
 }
 
 #[test]

@@ -1,19 +1,19 @@
-//! Size limits for files, functions, parameter lists and comment lines.
+//! Size limits for files, parameter lists and comment lines. Clippy limits the length of functions.
 //!
 //! Generated code is exempt, and tables do not count towards the length of a file.
 
 use proc_macro2::extra::DelimSpan;
-use syn::visit::{self, Visit};
+use syn::visit::Visit;
 
-use crate::source::{Source, is_generated, lines_of};
+use crate::source::{Source, is_generated};
 
 const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 70;
+/// Without `self`, which Clippy's `too_many_arguments` would count.
 const PARAMETERS_MAX: usize = 6;
 /// The width of rustfmt, which does not wrap comments itself.
 const COLUMNS_MAX: usize = 100;
 
-/// Reports an oversized file and its oversized functions.
+/// Reports an oversized file and its functions with too many parameters.
 pub(crate) fn check(source: &Source) -> Vec<String> {
     if is_generated(&source.path) {
         return Vec::new();
@@ -68,55 +68,20 @@ struct Functions<'a> {
     violations: Vec<String>,
 }
 
-impl Functions<'_> {
-    fn check(&mut self, signature: &syn::Signature, body: &syn::Block) {
-        let at = format!("{}:{}", self.path, signature.fn_token.span.start().line);
-        let name = &signature.ident;
-        let lines = lines_of(signature) + lines_between(body.brace_token.span) - 1;
-        if lines > FUNCTION_LINES_MAX {
-            self.violations.push(format!("{at}: `{name}` has {lines} lines, at most 70"));
-        }
-        let typed = |input: &&syn::FnArg| matches!(input, syn::FnArg::Typed(_));
-        let parameters = signature.inputs.iter().filter(typed).count();
-        if parameters > PARAMETERS_MAX {
-            let text = format!("{at}: `{name}` has {parameters} parameters, at most 6");
-            self.violations.push(text);
-        }
-    }
-}
-
 impl<'ast> Visit<'ast> for Functions<'_> {
-    fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
-        self.check(&function.sig, &function.block);
-        visit::visit_item_fn(self, function);
-    }
-
-    fn visit_impl_item_fn(&mut self, function: &'ast syn::ImplItemFn) {
-        self.check(&function.sig, &function.block);
-        visit::visit_impl_item_fn(self, function);
-    }
-
-    fn visit_trait_item_fn(&mut self, function: &'ast syn::TraitItemFn) {
-        if let Some(body) = &function.default {
-            self.check(&function.sig, body);
+    fn visit_signature(&mut self, signature: &'ast syn::Signature) {
+        let parameters = signature.inputs.len() - usize::from(signature.receiver().is_some());
+        if parameters > PARAMETERS_MAX {
+            let at = format!("{}:{}", self.path, signature.fn_token.span.start().line);
+            let name = &signature.ident;
+            self.violations.push(format!("{at}: `{name}` has {parameters} parameters, at most 6"));
         }
-        visit::visit_trait_item_fn(self, function);
     }
 }
 
 #[cfg(test)]
 fn violations(text: &str) -> usize {
     check(&Source::parse("src/log/x.rs", text)).len()
-}
-
-#[test]
-fn long_functions_are_reported() {
-    let body = |lines: usize| format!("fn f() {{\n{}}}\n", "    g();\n".repeat(lines - 2));
-    assert_eq!(violations(&body(70)), 0);
-    assert_eq!(violations(&body(71)), 1);
-    assert_eq!(violations(&format!("impl X {{ {} }}", body(71))), 1);
-    assert_eq!(violations(&format!("trait X {{ {} }}", body(71))), 1);
-    assert_eq!(violations(&format!("#[cfg(test)]\nmod tests {{ {} }}", body(71))), 0);
 }
 
 #[test]

@@ -194,7 +194,7 @@ fn strip_items(items: &mut Vec<syn::Item>, test_lines: &mut usize) {
 }
 
 /// Lines from the first to the last token.
-pub(crate) fn lines_of(item: &impl Spanned) -> usize {
+fn lines_of(item: &impl Spanned) -> usize {
     let span = item.span();
     span.end().line + 1 - span.start().line
 }

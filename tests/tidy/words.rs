@@ -1,39 +1,4 @@
-//! Macros and text that must not be released.
-
-use proc_macro2::{Spacing, TokenStream, TokenTree};
-
-use crate::source::Source;
-
-/// Macros that mark unfinished work, are left from debugging, or bypass the caller's writer.
-const MACROS: &[&str] = &["todo", "dbg", "println", "print", "eprintln", "eprint", "unimplemented"];
-
-/// Reports forbidden macros in product code.
-pub(crate) fn check_product(source: &Source) -> Vec<String> {
-    let mut violations = Vec::new();
-    macros(source.tokens.clone(), &mut |name, line| {
-        if MACROS.contains(&name) {
-            violations.push(format!("{}:{line}: {name}! must not ship", source.path));
-        }
-    });
-    violations
-}
-
-fn macros(tokens: TokenStream, found: &mut impl FnMut(&str, usize)) {
-    let trees: Vec<TokenTree> = tokens.into_iter().collect();
-    for (at, tree) in trees.iter().enumerate() {
-        match tree {
-            TokenTree::Group(group) => macros(group.stream(), found),
-            TokenTree::Ident(name) if is_bang(trees.get(at + 1)) => {
-                found(&name.to_string(), name.span().start().line);
-            }
-            _ => {}
-        }
-    }
-}
-
-fn is_bang(tree: Option<&TokenTree>) -> bool {
-    matches!(tree, Some(TokenTree::Punct(p)) if p.as_char() == '!' && p.spacing() == Spacing::Alone)
-}
+//! Text that must not be released.
 
 /// Reports machine-specific paths, and deferred work without an issue number, in any text file.
 pub(crate) fn check_text(path: &str, text: &str) -> Vec<String> {
@@ -74,17 +39,6 @@ fn is_deferred(line: &str, word: &str) -> bool {
     let whole = !before.ends_with(|c: char| c.is_alphanumeric() || c == '_')
         && !after.starts_with(|c: char| c.is_alphanumeric() || c == '_');
     whole && !after.starts_with("(#")
-}
-
-#[test]
-fn unfinished_macros_are_caught_also_inside_others() {
-    let count = |text| check_product(&Source::parse("src/log/x.rs", text)).len();
-    assert_eq!(count("fn f() { todo!() }"), 1);
-    assert_eq!(count("fn f() { vec![dbg!(1)]; }"), 1);
-    assert_eq!(count("fn f() { println!(\"x\"); eprintln!(); }"), 2);
-    assert_eq!(count("fn f() { unimplemented!(\"log\") }"), 1);
-    assert_eq!(count("/// `todo!` in a comment\nfn f(todo: u8) -> bool { todo != 1 }"), 0);
-    assert_eq!(count("#[cfg(test)]\nmod tests { fn f() { println!(); } }"), 0);
 }
 
 #[test]

@@ -163,6 +163,7 @@ fn write_everywhere(world: &mut World) {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each operation")]
 fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
     match operation {
         Operation::CreateTopic(name, count, config) => {

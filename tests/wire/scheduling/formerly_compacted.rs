@@ -63,10 +63,12 @@ fn its_records_fire_also_after_a_restart_or_a_restore() {
             fixture.broker.restart().unwrap();
         },
     ];
-    for (keys, interrupt) in KEYS.into_iter().flat_map(|keys| interruptions.map(|it| (keys, it))) {
-        let fixture = formerly_compacted(keys);
-        interrupt(&fixture);
-        fire_all(&fixture);
+    for keys in KEYS {
+        for interrupt in interruptions {
+            let fixture = formerly_compacted(keys);
+            interrupt(&fixture);
+            fire_all(&fixture);
+        }
     }
 }
 
