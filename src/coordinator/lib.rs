@@ -10,44 +10,20 @@
 //! append fails, the shard is reloaded from its log.
 //!
 //! The state machines use no clock, task, lock or file; `machine` is their only interface.
-//!
-//! The group coordinator is layered, and each layer imports only those below it:
-//!
-//! ```text
-//! group_shard           keeps the group types apart, and runs the state machine of each
-//! groups, share         the state machines of classic and consumer groups, and of share groups
-//! migration, offsets    upgrade and downgrade; commit, fetch, deletion and expiration of offsets
-//! streams               the state machine of streams groups, and their rules for offsets
-//! classic, consumer     the rules of one group protocol each
-//! group_state           the data model, commands, settings and timers of a shard
-//! ```
 
 #![deny(unsafe_code)]
 
-mod classic;
-mod consumer;
 mod footprint;
 pub mod forwarding;
-pub mod group_shard;
-mod group_state;
 pub mod groups;
 mod ids;
 pub mod java;
 pub mod machine;
-mod migration;
 pub mod offset_reset;
-mod offsets;
 mod packed;
 pub mod pattern;
-pub mod records;
 pub mod runtime;
-pub mod share;
 pub mod share_state;
-#[cfg(test)]
-mod simulation;
-pub mod streams;
-#[cfg(test)]
-mod test_groups;
 #[cfg(test)]
 mod test_schedule;
 #[cfg(test)]
@@ -57,6 +33,7 @@ mod topic_counts;
 pub mod transactions;
 
 pub use footprint::Footprint;
+pub use groups::{records, shard as group_shard, share, streams};
 pub use ids::{GroupId, InstanceId, MemberId, TransactionalId};
 
 /// Begins the ids of the groups in which redrives of dead letters commit their positions.

@@ -7,12 +7,11 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::{Decoder, Encoder, Forwarded, share_groups};
-use crate::group_shard::{GroupShard, ShardCommand, ShardReply};
-use crate::group_state::Call;
-use crate::groups::{GroupCommand, GroupReply};
-use crate::share::{ShareAdministration, ShareGroupCommand};
-use crate::streams::messages::DescribedGroup;
-use crate::streams::{StreamsCommand, StreamsReply};
+use crate::groups::shard::{GroupShard, ShardCommand, ShardReply};
+use crate::groups::share::{ShareAdministration, ShareGroupCommand};
+use crate::groups::streams::messages::DescribedGroup;
+use crate::groups::streams::{StreamsCommand, StreamsReply};
+use crate::groups::{Call, GroupCommand, GroupReply};
 
 const HEARTBEAT: i8 = 0;
 const COMMIT_OFFSETS: i8 = 1;

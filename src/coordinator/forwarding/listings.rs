@@ -5,8 +5,8 @@ use highwater_types::wire::{StructWriter, Wire, wire_structs};
 use highwater_types::{Offset, PartitionIndex};
 
 use super::{Decoder, Encoder};
-use crate::group_shard::GroupShard;
 use crate::groups::GroupSummary;
+use crate::groups::shard::GroupShard;
 use crate::machine::Machine;
 use crate::runtime::ShardView;
 use crate::transactions::{

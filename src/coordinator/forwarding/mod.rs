@@ -15,9 +15,9 @@ use bytes::Bytes;
 use highwater_types::wire::{StructReader, StructWriter, Wire};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-pub use self::transactions::NamedPartition;
-use crate::group_state::{Call, Client};
+use crate::groups::{Call, Client};
 use crate::machine::Machine;
+pub use transactions::NamedPartition;
 
 /// That of our own messages.
 pub const VERSION: i16 = 0;

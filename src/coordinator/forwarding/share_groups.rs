@@ -7,7 +7,7 @@ use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use super::{Decoder, Encoder};
 use crate::GroupId;
-use crate::share::{
+use crate::groups::share::{
     ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
 };
 

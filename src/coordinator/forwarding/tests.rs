@@ -6,13 +6,13 @@ use highwater_types::{
 };
 
 use super::*;
-use crate::group_shard::{GroupShard, ShardCommand, ShardReply};
 use crate::groups::plain_member::{self, KnownPartition, Report, Sender};
-use crate::groups::{GroupCommand, admin_requests};
-use crate::share::{
+use crate::groups::shard::{GroupShard, ShardCommand, ShardReply};
+use crate::groups::share::{
     ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
 };
-use crate::streams::StreamsCommand;
+use crate::groups::streams::StreamsCommand;
+use crate::groups::{GroupCommand, admin_requests};
 use crate::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
     TransactionReply, TransactionRequest, TransactionShard, TransactionState, TwoPhase,

@@ -5,10 +5,11 @@ use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup a
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::{GroupFilter, GroupReply, GroupSummary, GroupTurn, Groups};
-use crate::group_state::GroupKind;
+use super::{
+    GroupFilter, GroupKind, GroupReply, GroupSummary, GroupTurn, Groups, classic, consumer,
+};
+use crate::GroupId;
 use crate::machine::Token;
-use crate::{GroupId, classic, consumer};
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
 /// unknown group as `Dead`.

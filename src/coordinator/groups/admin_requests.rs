@@ -18,9 +18,9 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 
+use super::migration::consumer_protocol::read_assignment;
+use super::streams::messages::DescribedGroup as DescribedStreamsGroup;
 use super::{Call, Client, GroupCommand, GroupReply};
-use crate::migration::consumer_protocol::read_assignment;
-use crate::streams::messages::DescribedGroup as DescribedStreamsGroup;
 
 /// The first version that reports an unknown group as an error.
 const DESCRIBE_GROUPS_VERSION: i16 = 6;

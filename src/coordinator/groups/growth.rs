@@ -1,9 +1,7 @@
 //! Determines which commands would grow the state of a shard. They are rejected while the memory
 //! pool is full; existing groups, members and offsets keep working.
 
-use super::{GroupCommand, Groups, GroupsHard, HardGroup};
-use crate::group_state::{classic, consumer};
-use crate::offsets;
+use super::{GroupCommand, Groups, GroupsHard, HardGroup, classic, consumer, offsets};
 
 pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -> bool {
     use GroupCommand as Command;

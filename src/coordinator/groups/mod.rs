@@ -1,243 +1,369 @@
-//! The state machine of the classic and consumer groups in one `__consumer_offsets` partition, and
-//! of their offsets (Kafka's `GroupCoordinatorShard`).
+//! The group coordinator: the state machine of one `__consumer_offsets` partition (Kafka's
+//! `GroupCoordinatorShard`).
 //!
-//! It dispatches each command, timer and record to `classic`, `consumer`, `migration` or `offsets`,
-//! and re-exports the types of `group_state` that callers need.
+//! This module has the types that name every kind of group: the state, the commands and the
+//! records. Start reading at `dispatch`. Each kind has a folder with its state, records and rules,
+//! which imports only the folders below it:
+//!
+//! ```text
+//! migration, offsets    upgrade and downgrade; commit, fetch, deletion and expiration of offsets
+//! share, streams        share groups (KIP-932) and streams groups (KIP-1071)
+//! classic, consumer     the classic protocol and that of KIP-848
+//! ```
 
 mod admin;
 pub mod admin_requests;
-mod consumer_heartbeat;
+mod classic;
+mod commands;
+mod consumer;
+mod dispatch;
 mod growth;
+mod idle;
+mod interest;
+mod kind;
+mod listing;
+mod migration;
+mod offsets;
 mod other_type;
 mod oversized;
 pub mod plain_member;
+mod record_codec;
+pub mod records;
+mod response_size;
+mod settings;
+pub mod shard;
+pub mod share;
+#[cfg(test)]
+mod simulation;
+pub mod streams;
+#[cfg(test)]
+pub(crate) mod test_groups;
 #[cfg(test)]
 mod tests;
+mod timers;
 
-use bytes::Bytes;
+use std::collections::HashMap;
+use std::sync::Arc;
 
-pub(super) use self::other_type::reply_for_other_type;
-use super::group_state::consumer::member::LEAVE_EPOCH;
-pub use super::group_state::consumer::seen_topics::TopicVisibility;
-pub use super::group_state::offsets::cleanup::OffsetKeeper;
-use super::group_state::with_group;
-pub use super::group_state::{
-    Call, Client, GroupCommand, GroupEffect, GroupOverview, GroupReply, GroupSettings, GroupTimer,
-    GroupTurn, Groups, GroupsHard, HardGroup, MarkerError, Migration, VerifyTransaction,
+use highwater_observe::Metrics;
+use highwater_types::{PartitionIndex, ProducerId, TopicName, TransactionMarker, Uuid};
+use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-pub use super::group_state::{
-    GroupFilter, GroupSummary, PROTECT_POSITIONS, UNPACKED_GROUP_BYTES_MAX,
-};
-use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
-use super::records::{self, GroupRecord};
-use super::{GroupId, classic, consumer, migration, offsets};
+use kafka_protocol::protocol::StrBytes;
 
-fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
-    matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
+use self::classic::group::ClassicGroup;
+use self::classic::records::ClassicGroupValue;
+use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
+use self::consumer::partitions::TopicIdPartition;
+use self::consumer::records::{
+    ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, RegularExpressionValue,
+    TargetAssignmentValue, TargetMemberValue,
+};
+use self::consumer::seen_topics::SeenTopics;
+use self::interest::NewPartitionProgress;
+use self::offsets::cleanup::{Deletions, Expiry};
+use self::offsets::committed::CommittedOffsets;
+use self::offsets::producer_state::ShardProducerState;
+use self::offsets::records::OffsetCommitValue;
+use self::offsets::verifications::Verifications;
+use self::streams::hard_state::StreamsGroupsHard;
+use crate::machine::Turn;
+use crate::packed::PackedMap;
+use crate::transactions::TransactionError;
+use crate::{Footprint, GroupId, MemberId};
+pub use commands::{Call, Client, GroupEffect, GroupOverview, MarkerError, VerifyTransaction};
+pub use consumer::seen_topics::TopicVisibility;
+pub(crate) use idle::{IdleGroup, with_group};
+pub(crate) use kind::GroupKind;
+pub use listing::{GroupFilter, GroupSummary};
+pub use offsets::cleanup::OffsetKeeper;
+pub(crate) use response_size::check_response_size;
+pub use settings::{GroupSettings, Migration, PROTECT_POSITIONS};
+pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
+
+/// An upper bound on the memory that unpacking one group and its offsets adds.
+pub const UNPACKED_GROUP_BYTES_MAX: usize = offsets::committed::PACKED_GROUP_BYTES_MAX;
+
+/// The size of an entry in the map of groups.
+const ENTRY_BYTES: usize = 48;
+
+/// A turn on a shard of the group coordinator.
+pub type GroupTurn<'a> = Turn<'a, Groups>;
+
+/// The soft state and settings of a shard of the group coordinator.
+#[derive(Debug)]
+pub struct Groups {
+    pub settings: Arc<GroupSettings>,
+    /// Counts rebalances and offset commits, deletions and expirations.
+    pub metrics: Arc<Metrics>,
+    /// The live state of classic groups, including rebalances in progress. There is an entry for
+    /// each [`HardGroup::Classic`] and for each group that has not completed its first rebalance.
+    pub classic: HashMap<GroupId, ClassicGroup>,
+    /// The soft state of consumer groups.
+    pub consumer: HashMap<GroupId, ConsumerSoftState>,
+    /// The topics that consumer groups were last checked against.
+    pub consumer_topics: SeenTopics,
+    pub expiry: Expiry,
+    pub(crate) new_partitions: NewPartitionProgress,
+    /// Deletions that span several turns.
+    pub deletions: Deletions,
+    /// The estimated memory used by `classic`.
+    pub footprint: Footprint,
+    /// The producer state of the shard's log: epochs and open transactions.
+    pub producers: ShardProducerState,
+    /// Transactional offset commits that await verification by the transaction coordinator.
+    pub verifications: Verifications,
 }
 
 impl Groups {
-    /// Decides a command of `caller`, which is empty if there is none.
-    pub(super) fn decide_for(
-        &mut self,
-        caller: Bytes,
-        turn: &mut GroupTurn<'_>,
-        command: GroupCommand,
-        token: Token,
-    ) {
-        self.consumer_topics.caller = caller;
-        if let Some(refusal) = oversized::error_response(turn, &command) {
-            return turn.respond(token, refusal);
-        }
-        match command.group_id() {
-            Some(id) => {
-                with_group(self, turn, &id, |shard, turn| shard.dispatch(turn, command, token))
-            }
-            None => self.dispatch(turn, command, token),
-        }
-        offsets::start_newly_matched(self, turn);
-    }
-
-    /// Applies a record that is not part of a transaction.
-    pub(super) fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
-        match record {
-            GroupRecord::OffsetCommit { group, topic, partition, value } => {
-                hard.offsets.apply(group, topic, *partition, value.as_ref());
-            }
-            GroupRecord::ClassicGroup { group, value } => {
-                hard.unpack(group);
-                classic::apply(hard, group, value.as_ref());
-            }
-            record => consumer::apply(hard, record),
-        }
-    }
-
-    /// Deletes the metadata of a classic group without members, so that a group of another type can
-    /// take over its id and offsets. Returns false if the id belongs to any other group.
-    pub(super) fn release_id(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) -> bool {
-        with_group(self, turn, id.as_str(), |shard, turn| {
-            let is_empty = shard.classic.get(id).is_some_and(|group| group.is_empty());
-            is_empty && classic::remove_for_upgrade(shard, turn, id).is_some()
-        })
-    }
-
-    /// Executes a command. The group that it addresses must be unpacked.
-    fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        use GroupCommand as Command;
-        match command {
-            Command::Join(call) if is_consumer(turn, &call.request.group_id) => {
-                migration::join(self, turn, call, token);
-            }
-            Command::Join(call) => classic::join(self, turn, call, token),
-            Command::Sync(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::sync(turn, &call);
-                turn.respond(token, reply);
-            }
-            Command::Sync(call) => classic::sync(self, turn, call, token),
-            Command::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::heartbeat(turn, &call);
-                turn.respond(token, reply);
-            }
-            Command::Heartbeat(call) => classic::heartbeat(self, turn, call, token),
-            Command::Leave(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::leave(self, turn, &call);
-                turn.respond(token, reply);
-            }
-            Command::Leave(call) => classic::leave(self, turn, call, token),
-            Command::ConsumerHeartbeat(call) => {
-                consumer_heartbeat::handle(self, turn, &call, token)
-            }
-            Command::CommitOffsets(call) => offsets::commit(self, turn, &call, token),
-            Command::CommitInTransaction(call) => {
-                offsets::commit_in_transaction(self, turn, call, token);
-            }
-            Command::TransactionVerified { errand, producer, verdict } => {
-                offsets::complete_verification(self, turn, producer, errand, verdict);
-                turn.respond(token, GroupReply::TransactionVerified);
-            }
-            Command::EndTransaction(marker) => {
-                let taken = offsets::write_marker(self, turn, marker);
-                turn.respond(token, GroupReply::EndTransaction(taken));
-            }
-            Command::FetchOffsets { version, group, require_stable } => {
-                offsets::fetch(
-                    self,
-                    turn,
-                    &offsets::Fetch { version, group, require_stable },
-                    token,
-                );
-            }
-            Command::StartAtBeginning { group, partitions } => {
-                offsets::start_at_beginning(self, turn, &group, &partitions);
-                turn.respond(token, GroupReply::StartAtBeginning);
-            }
-            Command::DeleteOffsets(request) => offsets::delete(self, turn, &request, token),
-            Command::DeleteGroup(group) => offsets::delete_group(self, turn, &group, token),
-            Command::DescribeClassic { version, group } => {
-                admin::describe_classic(self, turn, version, &group, token);
-            }
-            Command::DescribeConsumer(group) => admin::describe_consumer(self, turn, &group, token),
-            Command::List { states, types } => admin::list(self, turn, &states, &types, token),
-            Command::Overview => admin::overview(self, turn, token),
+    /// Creates the soft state of an empty shard.
+    pub fn new(settings: Arc<GroupSettings>, metrics: Arc<Metrics>) -> Self {
+        Self {
+            settings,
+            metrics,
+            classic: HashMap::new(),
+            consumer: HashMap::new(),
+            consumer_topics: SeenTopics::default(),
+            expiry: Expiry::default(),
+            new_partitions: NewPartitionProgress::default(),
+            deletions: Deletions::default(),
+            footprint: Footprint::default(),
+            producers: ShardProducerState::default(),
+            verifications: Verifications::default(),
         }
     }
 }
 
-impl Machine for Groups {
-    type Command = GroupCommand;
-    type Reply = GroupReply;
-    type Record = GroupRecord;
-    type Hard = GroupsHard;
-    type Timer = GroupTimer;
-    type Errand = GroupEffect;
+/// The hard state of a shard of the group coordinator: the result of replaying its records.
+#[derive(Debug, Default)]
+pub struct GroupsHard {
+    /// All groups except packed, empty ones. Modified only through `put`, `remove` and
+    /// `update_consumer_group`, which maintain `groups_bytes`.
+    pub groups: HashMap<GroupId, HardGroup>,
+    /// Committed offsets. A group can have offsets without an entry in `groups`.
+    pub offsets: CommittedOffsets,
+    /// Streams groups. Their own state machine changes them; offsets are checked against them.
+    pub(crate) streams: StreamsGroupsHard,
+    /// The estimated memory used by `groups`.
+    pub(crate) groups_bytes: usize,
+    /// Packed empty groups; see the `idle` module.
+    pub(crate) idle: PackedMap,
+    /// The only group in `groups` that may be empty.
+    last_used: Option<GroupId>,
+}
 
-    fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        self.decide_for(Bytes::new(), turn, command, token);
+/// The persisted state of a group.
+#[derive(Debug)]
+pub enum HardGroup {
+    /// A classic group as of its last completed rebalance.
+    Classic(ClassicGroupValue),
+    /// A consumer group (KIP-848).
+    Consumer(Box<ConsumerGroup>),
+}
+
+/// A command to a shard of the group coordinator.
+#[derive(Debug)]
+pub enum GroupCommand {
+    /// JoinGroup.
+    Join(Call<JoinGroupRequest>),
+    /// SyncGroup.
+    Sync(Call<SyncGroupRequest>),
+    /// Heartbeat.
+    Heartbeat(Call<HeartbeatRequest>),
+    /// LeaveGroup.
+    Leave(Call<LeaveGroupRequest>),
+    /// ConsumerGroupHeartbeat (KIP-848).
+    ConsumerHeartbeat(Call<ConsumerGroupHeartbeatRequest>),
+    /// OffsetCommit. The caller has removed unknown partitions and set the topic ids that it knows.
+    CommitOffsets(Call<OffsetCommitRequest>),
+    /// TxnOffsetCommit. The caller has removed unknown partitions.
+    CommitInTransaction(Call<TxnOffsetCommitRequest>),
+    /// The result of a [`VerifyTransaction`] effect.
+    TransactionVerified {
+        /// The id of the effect, [`VerifyTransaction::errand`].
+        errand: Uuid,
+        producer: ProducerId,
+        /// `Ok` if this shard's partition is part of the producer's open transaction.
+        verdict: Result<(), TransactionError>,
+    },
+    /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
+    EndTransaction(TransactionMarker),
+    /// OffsetFetch for one group of the request.
+    FetchOffsets {
+        /// The API version of the request.
+        version: i16,
+        /// The group and the partitions to fetch.
+        group: OffsetFetchRequestGroup,
+        /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
+        require_stable: bool,
+    },
+    /// Commits offset 0 in those of these partitions in which the group has no offset.
+    StartAtBeginning { group: GroupId, partitions: Vec<TopicIdPartition> },
+    /// OffsetDelete. The caller has removed unknown partitions.
+    DeleteOffsets(OffsetDeleteRequest),
+    /// DeleteGroups for one group.
+    DeleteGroup(GroupId),
+    /// DescribeGroups for one group.
+    DescribeClassic {
+        /// The API version of the request.
+        version: i16,
+        group: GroupId,
+    },
+    /// ConsumerGroupDescribe for one group.
+    DescribeConsumer(GroupId),
+    /// ListGroups for the groups of this shard.
+    List {
+        /// Lower-case state names; empty matches all states.
+        states: Vec<String>,
+        /// Lower-case type names; empty matches all types.
+        types: Vec<String>,
+    },
+    /// Lists every group of this shard with its member count and offsets, for metrics.
+    Overview,
+}
+
+impl GroupCommand {
+    /// Whether the command can resolve regular expressions, whose matches depend on the caller.
+    pub fn needs_caller(&self) -> bool {
+        matches!(self, Self::Join(_) | Self::ConsumerHeartbeat(_))
     }
 
-    fn expired(&mut self, turn: &mut GroupTurn<'_>, timer: GroupTimer) {
-        match timer {
-            GroupTimer::Classic(group, timer) => {
-                with_group(self, turn, group.as_str(), |shard, turn| {
-                    classic::expired(shard, turn, &group, timer);
-                });
-            }
-            GroupTimer::Consumer(group, timer) => {
-                with_group(self, turn, group.as_str(), |shard, turn| {
-                    let member = consumer::timers::timed_out_member(turn, &group, timer);
-                    migration::remove_members(shard, turn, &group, member.as_slice());
-                });
-            }
-            GroupTimer::OffsetExpiry => offsets::expire(self, turn),
-            GroupTimer::Deletions => offsets::resume_deletions(self, turn),
-            GroupTimer::ProducerExpiry => offsets::expire_producers(self, turn),
+    /// The group that the command addresses, if any.
+    pub(crate) fn group_id(&self) -> Option<StrBytes> {
+        let id = match self {
+            Self::Join(call) => &call.request.group_id,
+            Self::Sync(call) => &call.request.group_id,
+            Self::Heartbeat(call) => &call.request.group_id,
+            Self::Leave(call) => &call.request.group_id,
+            Self::ConsumerHeartbeat(call) => &call.request.group_id,
+            Self::CommitOffsets(call) => &call.request.group_id,
+            Self::CommitInTransaction(call) => &call.request.group_id,
+            Self::FetchOffsets { group, .. } => &group.group_id,
+            Self::DeleteOffsets(request) => &request.group_id,
+            Self::DeleteGroup(group)
+            | Self::StartAtBeginning { group, .. }
+            | Self::DescribeClassic { group, .. }
+            | Self::DescribeConsumer(group) => return Some(group.to_string().into()),
+            Self::TransactionVerified { .. }
+            | Self::EndTransaction(_)
+            | Self::List { .. }
+            | Self::Overview => return None,
+        };
+        Some(id.0.clone())
+    }
+}
+
+/// The response to the [`GroupCommand`] of the same name.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "each variant is the response to the command of the same name")]
+pub enum GroupReply {
+    Join(JoinGroupResponse),
+    Sync(SyncGroupResponse),
+    Heartbeat(HeartbeatResponse),
+    Leave(LeaveGroupResponse),
+    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+    CommitOffsets(OffsetCommitResponse),
+    CommitInTransaction(TxnOffsetCommitResponse),
+    TransactionVerified,
+    EndTransaction(Result<(), MarkerError>),
+    FetchOffsets(OffsetFetchResponseGroup),
+    StartAtBeginning,
+    DeleteOffsets(OffsetDeleteResponse),
+    DeleteGroup(DeletableGroupResult),
+    DescribeClassic(DescribedGroup),
+    DescribeConsumer(DescribedConsumerGroup),
+    List(Vec<ListedGroup>),
+    Overview(Vec<GroupOverview>),
+}
+
+/// One record; `value` is `None` in a tombstone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "fields are named as in Kafka's message definitions")]
+pub enum GroupRecord {
+    /// Types 0 and 1: a committed offset.
+    OffsetCommit {
+        group: GroupId,
+        topic: TopicName,
+        partition: PartitionIndex,
+        value: Option<OffsetCommitValue>,
+    },
+    /// Type 2: a classic group with its members and their assignments.
+    ClassicGroup { group: GroupId, value: Option<ClassicGroupValue> },
+    /// Type 3: the epoch of a consumer group.
+    ConsumerGroup { group: GroupId, value: Option<ConsumerGroupValue> },
+    /// Type 4: the partition metadata that Kafka stored before 4.1. The value is ignored, and the
+    /// record is deleted with a tombstone.
+    ConsumerGroupPartitions { group: GroupId, is_tombstone: bool },
+    /// Type 5: a member's metadata and subscription.
+    ConsumerMember { group: GroupId, member: MemberId, value: Option<ConsumerMemberValue> },
+    /// Type 6: the epoch of the target assignment.
+    TargetAssignment { group: GroupId, value: Option<TargetAssignmentValue> },
+    /// Type 7: a member's part of the target assignment.
+    TargetMember { group: GroupId, member: MemberId, value: Option<TargetMemberValue> },
+    /// Type 8: a member's assigned partitions and those pending revocation.
+    CurrentAssignment { group: GroupId, member: MemberId, value: Option<CurrentAssignmentValue> },
+    /// Type 16: the topics that a regular expression matched.
+    RegularExpression { group: GroupId, expression: String, value: Option<RegularExpressionValue> },
+}
+
+impl GroupsHard {
+    /// Inserts or replaces a group.
+    pub(crate) fn put(&mut self, id: &GroupId, group: HardGroup) {
+        self.groups_bytes += group.bytes();
+        match self.groups.insert(id.clone(), group) {
+            Some(old) => self.groups_bytes -= old.bytes(),
+            None => self.groups_bytes += name_bytes(id),
         }
     }
 
-    fn restore_producers(&mut self, producers: &[LogProducer]) {
-        self.producers.restore(producers);
-    }
-
-    fn loaded(&mut self, turn: &mut GroupTurn<'_>) {
-        classic::loaded(self, turn);
-        consumer::loaded(self, turn);
-        offsets::loaded(self, turn);
-    }
-
-    fn image_changed(&mut self, turn: &mut GroupTurn<'_>) {
-        consumer::image_changed(self, turn);
-        offsets::image_changed(self, turn);
-    }
-
-    fn apply(hard: &mut GroupsHard, entry: &Entry<GroupRecord>) {
-        match entry {
-            Entry::Record(record) => Self::apply_record(hard, record),
-            Entry::Pending { producer, record } => hard.offsets.apply_pending(*producer, record),
-            Entry::Ended { producer, outcome } => hard.offsets.apply_ended(*producer, *outcome),
+    pub(crate) fn remove(&mut self, id: &GroupId) {
+        if let Some(old) = self.groups.remove(id) {
+            self.groups_bytes -= old.bytes() + name_bytes(id);
         }
     }
 
-    fn encode(record: &GroupRecord) -> KeyValue {
-        records::encode(record)
-    }
-
-    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
-        records::decode(key, value)
-    }
-
-    fn state_bytes(&self, hard: &GroupsHard) -> usize {
-        let waiting = self.verifications.waiting_bytes();
-        let soft = self.footprint.bytes() + self.producers.footprint_bytes() + waiting;
-        soft + hard.groups_bytes + hard.idle.footprint_bytes() + hard.offsets.footprint_bytes()
-    }
-
-    fn grows(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        growth::grows(self, hard, command)
-    }
-
-    fn adds_group(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        growth::adds_group(self, hard, command)
-    }
-
-    fn may_start_batch(record: &GroupRecord) -> bool {
-        matches!(record, GroupRecord::OffsetCommit { .. })
-    }
-
-    fn is_slow(&self, hard: &GroupsHard, command: &GroupCommand, now: Now) -> bool {
-        match command {
-            GroupCommand::ConsumerHeartbeat(Call { request, .. })
-                if request.member_epoch == LEAVE_EPOCH =>
-            {
-                consumer::has_outdated_patterns(self, hard, &request.group_id)
-            }
-            GroupCommand::ConsumerHeartbeat(Call { request, .. }) => {
-                let pattern = request.subscribed_topic_regex.as_deref();
-                consumer::may_match_patterns(self, hard, &request.group_id, pattern, now.wall)
-            }
-            GroupCommand::Join(Call { request, .. }) => {
-                consumer::may_match_patterns(self, hard, &request.group_id, None, now.wall)
-            }
-            _ => matches!(command, GroupCommand::List { .. } | GroupCommand::Overview),
+    /// Modifies the consumer group `id`, if it exists.
+    pub(crate) fn update_consumer_group(
+        &mut self,
+        id: &GroupId,
+        change: impl FnOnce(&mut ConsumerGroup),
+    ) {
+        if let Some(HardGroup::Consumer(group)) = self.groups.get_mut(id) {
+            self.groups_bytes -= group.footprint_bytes();
+            change(group);
+            self.groups_bytes += group.footprint_bytes();
         }
     }
+}
+
+impl HardGroup {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Classic(value) => classic::footprint::record_bytes(value),
+            Self::Consumer(group) => group.footprint_bytes(),
+        }
+    }
+}
+
+/// Looks up an unpacked consumer group.
+pub(crate) fn consumer_group<'a>(hard: &'a GroupsHard, group: &str) -> Option<&'a ConsumerGroup> {
+    match hard.groups.get(group)? {
+        HardGroup::Consumer(group) => Some(group),
+        HardGroup::Classic(_) => None,
+    }
+}
+
+/// The memory used by a group id and its map entry.
+pub(crate) fn name_bytes(id: &GroupId) -> usize {
+    ENTRY_BYTES + id.as_str().len()
 }

@@ -4,9 +4,9 @@
 use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatResponse, OffsetDeleteResponse};
 
-use super::{GroupCommand, GroupReply, admin};
-use crate::classic::responses;
-use crate::{GroupId, offsets};
+use super::classic::responses;
+use super::{GroupCommand, GroupReply, admin, offsets};
+use crate::GroupId;
 
 /// Returns `None` for a command that changes nothing, and gets the same response as for an unknown
 /// group.

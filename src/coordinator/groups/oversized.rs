@@ -4,8 +4,8 @@ use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
 use kafka_protocol::protocol::StrBytes;
 
+use super::classic::responses;
 use super::{GroupCommand, GroupReply, GroupTurn};
-use crate::classic::responses;
 
 /// The error response for an oversized command, or `None` if its size is acceptable.
 pub(super) fn error_response(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {

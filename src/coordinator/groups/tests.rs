@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_types::error_code::ErrorCode;
-use kafka_protocol::messages;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -23,15 +22,15 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+    self, ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
     OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::test_groups::{TestGroups, error_of};
 use super::*;
 use crate::GroupId;
-use crate::test_groups::TestGroups;
-use crate::test_groups::error_of;
+use crate::machine::Token;
 
 const GROUP: &str = "g";
 /// A subscribed topic, and one without subscribers.
@@ -272,7 +271,7 @@ fn rejected_request_changes_no_state() {
                 {
                     let (mut interrupted, group) = (fresh().0, GroupId::new(GROUP));
                     interrupted.turn(|groups, turn| {
-                        crate::classic::interrupt_rebalance(groups, turn, &group);
+                        crate::groups::classic::interrupt_rebalance(groups, turn, &group);
                     });
                     let expected = interrupted.state();
                     interrupted.call(requests(&member).swap_remove(index));

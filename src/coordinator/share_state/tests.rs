@@ -9,8 +9,8 @@ use highwater_types::{PartitionIndex, Timestamp, TopicName, Uuid};
 use proptest::prelude::*;
 
 use super::*;
+use crate::groups::test_groups::partition;
 use crate::machine::{LogProducer, Write};
-use crate::test_groups::partition;
 use crate::test_shard::{Log, TestShard};
 
 /// The records of `tests/golden/raw/clean-4.4/__share_group_state-1`, which Kafka 4.4.0 wrote.

@@ -1,8 +1,0 @@
-//! The data model of a classic group (Kafka's `ClassicGroup` and `ClassicGroupMember`).
-
-pub(crate) mod footprint;
-pub(crate) mod group;
-pub(crate) mod member;
-pub(crate) mod pending;
-pub(crate) mod restore;
-mod subscription;

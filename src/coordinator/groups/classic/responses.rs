@@ -1,0 +1,98 @@
+//! Builds responses in their newest version. The front end drops the fields that an older version
+//! lacks.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_types::error_code::ErrorCode;
+use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
+use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::group::ClassicGroup;
+use crate::MemberId;
+use crate::groups::GroupReply;
+
+/// The fields shared by all JoinGroup and SyncGroup responses of one generation. Built once and
+/// cloned for each member without copying the strings.
+pub(super) struct GenerationResponses {
+    number: i32,
+    protocol_type: Option<StrBytes>,
+    protocol: Option<StrBytes>,
+    leader: StrBytes,
+}
+
+impl GenerationResponses {
+    pub(super) fn of(group: &ClassicGroup) -> Self {
+        Self {
+            number: group.generation,
+            protocol_type: shared(group.protocol_type.as_ref()),
+            protocol: shared(group.protocol.as_ref()),
+            leader: group.leader.as_ref().map(member).unwrap_or_default(),
+        }
+    }
+
+    /// The JoinGroup response for a follower. The caller adds `members` for the leader.
+    pub(super) fn join_response(&self, id: &MemberId) -> JoinGroupResponse {
+        JoinGroupResponse::default()
+            .with_generation_id(self.number)
+            .with_protocol_type(self.protocol_type.clone())
+            .with_protocol_name(self.protocol.clone())
+            .with_leader(self.leader.clone())
+            .with_member_id(member(id))
+    }
+
+    /// The SyncGroup response that carries a member's assignment.
+    pub(super) fn sync_response(&self, assignment: Bytes) -> GroupReply {
+        let response = SyncGroupResponse::default()
+            .with_protocol_type(self.protocol_type.clone())
+            .with_protocol_name(self.protocol.clone())
+            .with_assignment(assignment);
+        GroupReply::Sync(response)
+    }
+}
+
+/// All members with their subscriptions, which only the leader receives.
+pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember> {
+    let described = group.members().map(|(id, state)| {
+        let instance = state.instance.as_ref();
+        JoinGroupResponseMember::default()
+            .with_member_id(member(id))
+            .with_group_instance_id(instance.map(|instance| text(instance.as_str())))
+            .with_metadata(group.subscription_of(state))
+    });
+    described.collect()
+}
+
+/// A JoinGroup error response. `member_id` is empty if the member must rejoin as a new member.
+pub(crate) fn join_error(member_id: &str, error: ErrorCode) -> GroupReply {
+    let response = JoinGroupResponse::default()
+        .with_error_code(error.number())
+        .with_protocol_name(None)
+        .with_member_id(text(member_id));
+    GroupReply::Join(response)
+}
+
+pub(crate) fn sync_error(error: ErrorCode) -> GroupReply {
+    GroupReply::Sync(SyncGroupResponse::default().with_error_code(error.number()))
+}
+
+pub(crate) fn heartbeat(outcome: Result<(), ErrorCode>) -> GroupReply {
+    GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(code(outcome)))
+}
+
+pub(super) fn code(outcome: Result<(), ErrorCode>) -> i16 {
+    outcome.map_or_else(|error| error.number(), |()| 0)
+}
+
+pub(super) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub(super) fn member(id: &MemberId) -> StrBytes {
+    text(id.as_str())
+}
+
+fn shared(name: Option<&Arc<str>>) -> Option<StrBytes> {
+    name.map(|name| text(name))
+}

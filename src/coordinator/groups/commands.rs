@@ -1,0 +1,71 @@
+//! What the commands, replies and effects of every kind of group are made of.
+
+use std::sync::Arc;
+
+use highwater_types::{ProducerIdAndEpoch, TransactionVersion, Uuid};
+
+use crate::{GroupId, TransactionalId};
+
+/// A client request with its context.
+#[derive(Debug)]
+pub struct Call<R> {
+    /// The API version of the request, on which some rules depend.
+    pub version: i16,
+    pub client: Client,
+    /// The request body. Its strings and bytes are slices of the request frame, so copy whatever is
+    /// retained.
+    pub request: R,
+}
+
+/// The client that sent a request.
+#[derive(Clone, Debug)]
+pub struct Client {
+    /// `client.id`.
+    pub id: Arc<str>,
+    /// The client's address in Kafka's format, such as `/127.0.0.1`.
+    pub host: Arc<str>,
+}
+
+/// Work that a shard of groups delegates to the broker.
+#[derive(Clone, Debug)]
+pub enum GroupEffect {
+    /// Calls the transaction coordinator. The result returns as
+    /// [`GroupCommand::TransactionVerified`].
+    VerifyTransaction(VerifyTransaction),
+}
+
+/// A request to verify that this shard's partition is part of a producer's open transaction.
+#[derive(Clone, Debug)]
+pub struct VerifyTransaction {
+    /// The id of this effect. It is random, so it stays unique when the shard is reloaded.
+    pub errand: Uuid,
+    pub transactional_id: TransactionalId,
+    pub producer: ProducerIdAndEpoch,
+    /// Under transaction version 2, verification also adds the partition to the transaction.
+    pub version: TransactionVersion,
+}
+
+/// Why a transaction marker is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MarkerError {
+    /// INVALID_PRODUCER_EPOCH.
+    #[error("the marker's producer epoch is stale")]
+    ProducerEpoch,
+    /// TRANSACTION_COORDINATOR_FENCED.
+    #[error("the marker's coordinator epoch is stale")]
+    CoordinatorFenced,
+}
+
+/// A snapshot of a group for metrics.
+#[derive(Clone, Debug)]
+pub struct GroupOverview {
+    pub group: GroupId,
+    /// The type name used by ListGroups.
+    pub group_type: &'static str,
+    /// The state name used by ListGroups.
+    pub state: &'static str,
+    /// The number of members.
+    pub members: usize,
+    /// Committed offsets.
+    pub offsets: Vec<(highwater_types::TopicPartition, highwater_types::Offset)>,
+}

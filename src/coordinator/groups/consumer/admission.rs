@@ -1,0 +1,196 @@
+//! Identifies and validates the sender of a heartbeat. This module writes nothing, so a rejected
+//! request has no effect.
+
+use std::collections::HashSet;
+
+use highwater_types::TopicId;
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+
+use super::error::HeartbeatError;
+use super::group::ConsumerGroup;
+use super::member::{JOIN_EPOCH, Member, MemberState, MemberWithId};
+use super::partitions::{self, contains};
+use crate::groups::GroupSettings;
+use crate::{GroupId, InstanceId, MemberId};
+
+/// The validated sender of a heartbeat or join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AdmittedMember {
+    /// An existing member.
+    Existing(MemberId),
+    /// A new member.
+    New(MemberId),
+    /// A static member that rejoins, under a new member id or its previous one.
+    Replaces { old: MemberId, new: MemberId },
+}
+
+impl AdmittedMember {
+    /// The member id that applies after this request.
+    pub(crate) fn id(&self) -> &MemberId {
+        match self {
+            Self::Existing(id) | Self::New(id) => id,
+            Self::Replaces { new, .. } => new,
+        }
+    }
+}
+
+/// The identity that a heartbeat claims.
+#[derive(Debug)]
+pub(crate) struct Caller<'a> {
+    pub(crate) group: &'a GroupId,
+    /// The member id of the request, or a generated one if the request has none.
+    pub(crate) member: MemberId,
+    pub(crate) request: &'a ConsumerGroupHeartbeatRequest,
+}
+
+/// Validates the sender. `group` is `None` only for a join that creates the group.
+pub(super) fn admit(
+    settings: &GroupSettings,
+    group: Option<&ConsumerGroup>,
+    caller: &Caller<'_>,
+) -> Result<AdmittedMember, HeartbeatError> {
+    let request = caller.request;
+    let Some(group) = group else { return Ok(AdmittedMember::New(caller.member.clone())) };
+    check_size(settings, group, caller)?;
+    let admitted = match request.instance_id.as_deref() {
+        Some(instance) => admit_static(group, &InstanceId::new(instance), caller)?,
+        None => admit_dynamic(group, caller)?,
+    };
+    let known = match &admitted {
+        AdmittedMember::Existing(id) | AdmittedMember::Replaces { old: id, .. } => {
+            group.member(id.as_str())
+        }
+        AdmittedMember::New(_) => None,
+    };
+    if let Some(member) = known {
+        check_state(member, request)?;
+    }
+    Ok(admitted)
+}
+
+/// The member that a leave request refers to.
+pub(super) fn leaving_member<'a>(
+    group: &'a ConsumerGroup,
+    caller: &Caller<'_>,
+) -> Result<MemberWithId<'a>, HeartbeatError> {
+    match caller.request.instance_id.as_deref() {
+        Some(instance) => owner(group, &InstanceId::new(instance), caller),
+        None => group.member_with_id(caller.member.as_str()).ok_or_else(|| unknown_member(caller)),
+    }
+}
+
+fn check_size(
+    settings: &GroupSettings,
+    group: &ConsumerGroup,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    let max = settings.consumer_max_size;
+    let instance = caller.request.instance_id.as_deref();
+    let is_known = instance.is_some_and(|instance| group.static_member(instance).is_some())
+        || group.member(caller.member.as_str()).is_some();
+    if group.members().len() >= max && !is_known {
+        Err(HeartbeatError::GroupFull(max))
+    } else {
+        Ok(())
+    }
+}
+
+fn admit_dynamic(
+    group: &ConsumerGroup,
+    caller: &Caller<'_>,
+) -> Result<AdmittedMember, HeartbeatError> {
+    match group.member_with_id(caller.member.as_str()) {
+        Some((id, member)) => {
+            check_epoch(member, caller.request)?;
+            Ok(AdmittedMember::Existing(id.clone()))
+        }
+        None if caller.request.member_epoch == JOIN_EPOCH => {
+            Ok(AdmittedMember::New(caller.member.clone()))
+        }
+        None => Err(unknown_member(caller)),
+    }
+}
+
+fn admit_static(
+    group: &ConsumerGroup,
+    instance: &InstanceId,
+    caller: &Caller<'_>,
+) -> Result<AdmittedMember, HeartbeatError> {
+    if caller.request.member_epoch != JOIN_EPOCH {
+        let (id, member) = owner(group, instance, caller)?;
+        check_epoch(member, caller.request)?;
+        return Ok(AdmittedMember::Existing(id.clone()));
+    }
+    match group.static_member(instance.as_str()) {
+        // As in Kafka, a known member id is accepted even if that member has no such instance id.
+        None => Ok(match group.member_with_id(caller.member.as_str()) {
+            Some((id, _)) => AdmittedMember::Existing(id.clone()),
+            None => AdmittedMember::New(caller.member.clone()),
+        }),
+        Some((owner, member)) if !member.has_left_temporarily() && !member.is_classic() => {
+            Err(HeartbeatError::UnreleasedInstance {
+                instance: instance.clone(),
+                owner: owner.clone(),
+            })
+        }
+        Some((old, _)) => {
+            Ok(AdmittedMember::Replaces { old: old.clone(), new: caller.member.clone() })
+        }
+    }
+}
+
+/// The member that owns an instance id. Fails unless that member is the caller.
+fn owner<'a>(
+    group: &'a ConsumerGroup,
+    instance: &InstanceId,
+    caller: &Caller<'_>,
+) -> Result<MemberWithId<'a>, HeartbeatError> {
+    let found = group.static_member(instance.as_str());
+    let (owner, member) = found.ok_or_else(|| HeartbeatError::UnknownInstance(instance.clone()))?;
+    if *owner == caller.member {
+        return Ok((owner, member));
+    }
+    Err(HeartbeatError::FencedInstance { instance: instance.clone(), owner: owner.clone() })
+}
+
+/// Accepts the member's current epoch. Also accepts the previous epoch if the member owns only
+/// assigned partitions, which means that the last response was lost.
+fn check_epoch(
+    member: &Member,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<(), HeartbeatError> {
+    let received = request.member_epoch;
+    let current = &member.current;
+    let owns_only_assigned = || match &request.topic_partitions {
+        None => false,
+        Some(owned) => {
+            // As in Kafka, a topic counts even if it is listed without partitions.
+            let topics: HashSet<_> =
+                partitions::topics(&current.assigned).map(TopicId::to_bytes).collect();
+            owned.iter().all(|topic| topics.contains(topic.topic_id.as_bytes()))
+                && partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
+        }
+    };
+    let is_known = received == JOIN_EPOCH
+        || received == current.epoch
+        || (received < current.epoch && received == current.previous_epoch && owns_only_assigned());
+    if is_known {
+        return Ok(());
+    }
+    Err(HeartbeatError::FencedEpoch { received, known: current.epoch })
+}
+
+fn check_state(
+    member: &Member,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<(), HeartbeatError> {
+    let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
+    if member.current.state == MemberState::Unknown && !owns_nothing {
+        return Err(HeartbeatError::UnknownState);
+    }
+    Ok(())
+}
+
+fn unknown_member(caller: &Caller<'_>) -> HeartbeatError {
+    HeartbeatError::UnknownMember { group: caller.group.clone(), member: caller.member.to_string() }
+}

@@ -1,0 +1,103 @@
+//! ConsumerGroupDescribe (KIP-848; KIP-1099 for the member type).
+
+use highwater_metadata::Image;
+use kafka_protocol::messages::TopicName as WireTopicName;
+use kafka_protocol::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
+};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid as WireUuid;
+
+use super::group::ConsumerGroup;
+use super::member::Member;
+use super::partitions::TopicIdPartition;
+use crate::groups::{GroupTurn, Groups, check_response_size, consumer_group};
+use crate::{GroupId, InstanceId, MemberId};
+
+/// The `memberType` of a member of the classic protocol.
+const CLASSIC: i8 = 0;
+/// The `memberType` of a member of the consumer protocol.
+const CONSUMER: i8 = 1;
+
+/// Builds the v1 response; v0 lacks `member_type`.
+pub(crate) fn describe(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
+    let response = DescribedGroup::default()
+        .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
+    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
+    if let Err(error) = check_response_size(turn, id.as_str(), response_bytes(turn.image, group)) {
+        return response.with_error_code(error.number());
+    }
+    let assignors = &shard.settings.consumer_assignors;
+    let assignor = group.preferred_assignor(assignors).or(assignors.first().map(String::as_str));
+    let members =
+        group.members().map(|(id, member)| describe_member(turn.image, group, id, member));
+    response
+        .with_group_state(StrBytes::from_static_str(group.state()))
+        .with_group_epoch(group.epoch)
+        .with_assignment_epoch(group.target.epoch)
+        .with_assignor_name(text(assignor.unwrap_or_default()))
+        .with_members(members.collect())
+}
+
+/// Estimates the memory of the response, which repeats topic names for each member.
+fn response_bytes(image: &Image, group: &ConsumerGroup) -> usize {
+    let of_member = |(id, member): (&MemberId, &Member)| {
+        let names =
+            member.topics().iter().map(|topic| size_of::<WireTopicName>() + topic.as_str().len());
+        let targets =
+            group.target_of(id.as_str()).chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+                let name =
+                    image.topic_by_id(chunk[0].topic).map_or(0, |topic| topic.name.as_str().len());
+                size_of::<TopicPartitions>() + name + chunk.len() * size_of::<i32>()
+            });
+        // The current assignment is about as large as the target.
+        size_of::<DescribedMember>() + names.sum::<usize>() + 2 * targets.sum::<usize>()
+    };
+    group.members().map(of_member).sum()
+}
+
+fn describe_member(
+    image: &Image,
+    group: &ConsumerGroup,
+    id: &MemberId,
+    member: &Member,
+) -> DescribedMember {
+    let subscription = &member.subscription;
+    let names = member.topics().iter().map(|name| WireTopicName(text(name.as_str())));
+    // Partitions pending revocation are reported as assigned, as in Kafka 4.3 and later.
+    let current = &member.current;
+    let mut assigned: Vec<_> =
+        current.assigned.iter().chain(&current.pending_revocation).map(|held| held.id).collect();
+    assigned.sort_unstable();
+    DescribedMember::default()
+        .with_member_id(text(id.as_str()))
+        .with_instance_id(member.instance().map(InstanceId::as_str).map(text))
+        .with_rack_id(subscription.rack_id.as_deref().map(text))
+        .with_member_epoch(member.current.epoch)
+        .with_client_id(text(&subscription.client_id))
+        .with_client_host(text(&subscription.client_host))
+        .with_subscribed_topic_names(names.collect())
+        .with_subscribed_topic_regex(subscription.subscribed_topic_regex.as_deref().map(text))
+        .with_assignment(assignment(image, &assigned))
+        .with_target_assignment(assignment(image, group.target_of(id.as_str())))
+        .with_member_type(if member.is_classic() { CLASSIC } else { CONSUMER })
+}
+
+/// Omits deleted topics, whose names are unknown.
+fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
+    let topic = |chunk: &[TopicIdPartition]| {
+        let topic = image.topic_by_id(chunk[0].topic)?;
+        let partitions = chunk.iter().map(|at| at.partition.get()).collect();
+        let topic_partitions = TopicPartitions::default()
+            .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
+            .with_topic_name(WireTopicName(text(topic.name.as_str())))
+            .with_partitions(partitions);
+        Some(topic_partitions)
+    };
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(topic);
+    Assignment::default().with_topic_partitions(topics.collect())
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

@@ -1,0 +1,96 @@
+//! Bumps the group epoch, and resolves subscribed regular expressions.
+
+use highwater_observe::warn;
+
+use super::locality::Locality;
+use super::records::{ConsumerGroupValue, RegularExpressionValue};
+use super::{metadata_hash, soft_state};
+use crate::GroupId;
+use crate::groups::interest::Interest;
+use crate::groups::{GroupRecord, GroupTurn, Groups, consumer_group};
+use crate::pattern::{WorkBudget, topics_matching};
+
+/// When to bump the group epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bump {
+    /// Unconditionally, because a change already requires a new target assignment.
+    Always,
+    /// Only if the metadata hash of the subscribed topics has changed.
+    IfTopicsChanged,
+}
+
+impl Bump {
+    pub(crate) fn when(changed: bool) -> Self {
+        if changed { Self::Always } else { Self::IfTopicsChanged }
+    }
+}
+
+/// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
+pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
+    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let topics = || group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let leaders =
+        Locality::of(turn.image, group).map(|racks| metadata_hash::of_leaders(&racks, topics()));
+    let metadata_hash = metadata_hash::of_group(turn.image, topics()) ^ leaders.unwrap_or(0);
+    let has_partitions_record = group.has_partitions_record;
+    if bump == Bump::Always || metadata_hash != group.metadata_hash {
+        let epoch = group.epoch.saturating_add(1);
+        let value = Some(ConsumerGroupValue { epoch, metadata_hash });
+        turn.write(GroupRecord::ConsumerGroup { group: id.clone(), value });
+        shard.metrics.group_consumer_rebalances.increment();
+    }
+    if has_partitions_record {
+        let group = id.clone();
+        turn.write(GroupRecord::ConsumerGroupPartitions { group, is_tombstone: true });
+    }
+    soft_state(shard, id).refresh_metadata = false;
+}
+
+/// Matches regular expressions against the current topics and writes the results. Returns true if
+/// any result changed.
+///
+/// A stored expression that cannot be compiled or matched keeps its previous topics.
+pub(super) fn resolve_patterns(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    id: &GroupId,
+    patterns: Vec<String>,
+) -> bool {
+    let mut changed = false;
+    let mut budget = WorkBudget::for_patterns(patterns.len());
+    for expression in patterns {
+        let resolved = consumer_group(turn.hard(), id.as_str())
+            .and_then(|group| group.resolved_patterns.get(&expression));
+        let previous = resolved.map_or(&[][..], |resolved| &resolved.topics);
+        let checked =
+            shard.consumer_topics.checked_pattern.take_if(|checked| checked.0 == expression);
+        let matched = match checked {
+            Some((_, topics)) => Ok(topics),
+            None => topics_matching(&expression, turn.image, &mut budget),
+        };
+        let mut topics = matched.unwrap_or_else(|error| {
+            warn!(group = ?id, pattern = ?expression, error, topics = previous.len(), "failed to resolve subscribed regular expression; it keeps its current topics and matches no new ones until the consumer changes its subscription");
+            previous.to_vec()
+        });
+        if let Some(visibility) = &shard.consumer_topics.visibility {
+            visibility.retain_visible(&shard.consumer_topics.caller, &mut topics);
+        }
+        changed |= previous != topics;
+        if let Some(resolved) = resolved {
+            let new = topics.iter().filter(|topic| previous.binary_search(topic).is_err());
+            shard.new_partitions.newly_matched.extend(new.map(|topic| Interest {
+                group: id.clone(),
+                topic: topic.clone(),
+                since: resolved.timestamp,
+            }));
+        }
+        let value = RegularExpressionValue {
+            topics,
+            version: turn.image.end_offset.get(),
+            timestamp: turn.now.wall,
+        };
+        let group = id.clone();
+        turn.write(GroupRecord::RegularExpression { group, expression, value: Some(value) });
+    }
+    changed
+}

@@ -1,0 +1,81 @@
+//! Removes members that left the group or timed out.
+
+use highwater_types::Timestamp;
+
+use super::epoch::{self, Bump};
+use super::records::TargetAssignmentValue;
+use super::timers;
+use crate::groups::{GroupRecord, GroupTurn, Groups, consumer_group};
+use crate::{GroupId, MemberId};
+
+/// Removes members and bumps the group epoch. Callers use `migration::remove_members`, which first
+/// checks whether the group must be downgraded instead.
+pub(crate) fn remove(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    members: &[MemberId],
+) {
+    let patterns = patterns(turn, group, members);
+    for member in members {
+        write_member_tombstones(turn, group, member);
+        timers::stop(turn, group, member);
+    }
+    delete_unused_patterns(turn, group, patterns);
+    epoch::refresh(shard, turn, group, Bump::Always);
+    finish_assignment_if_empty(turn, group);
+}
+
+/// Writes the tombstones of a member, in the order that replay requires.
+pub(super) fn write_member_tombstones(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    member: &MemberId,
+) {
+    let of = || (group.clone(), member.clone());
+    let (group, member) = of();
+    turn.write(GroupRecord::CurrentAssignment { group, member, value: None });
+    let (group, member) = of();
+    turn.write(GroupRecord::TargetMember { group, member, value: None });
+    let (group, member) = of();
+    turn.write(GroupRecord::ConsumerMember { group, member, value: None });
+}
+
+/// The distinct regular expressions that `members` subscribe to.
+fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<String> {
+    let Some(group) = consumer_group(turn.hard(), group.as_str()) else { return Vec::new() };
+    let members = members.iter().filter_map(|id| group.member(id.as_str()));
+    let mut patterns: Vec<_> =
+        members.filter_map(|member| member.pattern().map(str::to_owned)).collect();
+    patterns.sort_unstable();
+    patterns.dedup();
+    patterns
+}
+
+/// Writes tombstones for those of `patterns` that no member subscribes to any more.
+pub(super) fn delete_unused_patterns(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    patterns: Vec<String>,
+) {
+    for expression in patterns {
+        let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+        if state.pattern_subscribers(&expression) == 0 {
+            let group = group.clone();
+            turn.write(GroupRecord::RegularExpression { group, expression, value: None });
+        }
+    }
+}
+
+/// Completes the target assignment of an empty group, so that the next member does not wait for the
+/// assignment interval.
+fn finish_assignment_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+    if state.is_empty() {
+        let value = TargetAssignmentValue {
+            assignment_epoch: state.epoch,
+            assignment_timestamp: Timestamp::new(0),
+        };
+        turn.write(GroupRecord::TargetAssignment { group: group.clone(), value: Some(value) });
+    }
+}

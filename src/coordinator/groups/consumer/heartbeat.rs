@@ -1,0 +1,136 @@
+//! ConsumerGroupHeartbeat: join, stay in or leave a consumer group.
+//!
+//! The sender is validated first, which changes no state. Then each step builds on the records of
+//! the previous one: update the subscription and group epoch, compute the target assignment for
+//! that epoch, and reconcile the member towards it.
+
+use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid as WireUuid;
+
+use super::admission::{self, AdmittedMember, Caller};
+use super::error::HeartbeatError;
+use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use super::partitions::{self, AssignedPartition};
+use super::{
+    reconciliation, static_members, subscription, target_assignment, timeouts_of, timers, validate,
+};
+use crate::groups::{Call, GroupTurn, Groups, consumer_group};
+use crate::{GroupId, MemberId};
+
+type Request = ConsumerGroupHeartbeatRequest;
+type Response = ConsumerGroupHeartbeatResponse;
+
+/// Validates the request and names its sender, generating a member id if the request has none.
+pub(crate) fn identify<'a>(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    group: &'a GroupId,
+    call: &'a Call<Request>,
+) -> Result<Caller<'a>, HeartbeatError> {
+    validate::check(&shard.settings, call)?;
+    let request = &call.request;
+    let member = if request.member_id.is_empty() {
+        MemberId::new(&turn.new_id().to_string())
+    } else {
+        MemberId::new(&request.member_id)
+    };
+    Ok(Caller { group, member, request })
+}
+
+/// Handles a heartbeat that joins the group or stays in it. The group must not be a classic one.
+pub(crate) fn join_or_stay(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    call: &Call<Request>,
+    caller: &Caller<'_>,
+) -> Result<Response, HeartbeatError> {
+    let group = caller.group;
+    let existing = consumer_group(turn.hard(), group.as_str());
+    let admitted = admission::admit(&shard.settings, existing, caller)?;
+    if let AdmittedMember::Replaces { old, new } = &admitted {
+        static_members::replace(turn, group, old, new);
+    }
+    let member = admitted.id();
+    let subscribed = subscription::update(shard, turn, group, &admitted, call);
+    target_assignment::update(shard, turn, group);
+    let owned = caller.request.topic_partitions.as_deref();
+    let reported = || owned.map(|owned| partitions::owned_partitions(owned).collect());
+    let moved = reconciliation::reconcile(turn, group, member, reported, subscribed);
+    let limits = timeouts_of(shard, turn, group);
+    timers::start_session(turn, group, member, limits.session_timeout_ms);
+    let include_assignment =
+        moved || caller.request.member_epoch == JOIN_EPOCH || is_full_request(caller.request);
+    Ok(heartbeat_response(turn, group, member, include_assignment)
+        .with_heartbeat_interval_ms(limits.heartbeat_interval_ms))
+}
+
+/// Rejects an invalid regular expression before any record is written. The sender is validated
+/// first.
+pub(crate) fn check_pattern(
+    shard: &mut Groups,
+    turn: &GroupTurn<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    if caller.request.subscribed_topic_regex.is_none() {
+        return Ok(());
+    }
+    let existing = consumer_group(turn.hard(), caller.group.as_str());
+    match existing {
+        Some(_) => drop(admission::admit(&shard.settings, existing, caller)?),
+        None if caller.request.member_epoch == JOIN_EPOCH => {}
+        // The request will fail anyway, because the group does not exist.
+        None => return Ok(()),
+    }
+    subscription::check_pattern(shard, turn.image, existing, caller.request)
+}
+
+/// True for a full request, which a member sends when it joins or after an error or timeout.
+fn is_full_request(request: &Request) -> bool {
+    request.rebalance_timeout_ms != -1
+        && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
+        && request.topic_partitions.is_some()
+}
+
+fn heartbeat_response(
+    turn: &GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    include_assignment: bool,
+) -> Response {
+    let response = Response::default().with_member_id(Some(StrBytes::from_string(id.to_string())));
+    let member =
+        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
+    let Some(member) = member else { return response };
+    let assignment = include_assignment.then(|| assignment(&member.current.assigned));
+    response.with_member_epoch(member.current.epoch).with_assignment(assignment)
+}
+
+fn assignment(assigned: &[AssignedPartition]) -> Assignment {
+    let topic = |chunk: &[AssignedPartition]| {
+        TopicPartitions::default()
+            .with_topic_id(WireUuid::from_bytes(chunk[0].id.topic.to_bytes()))
+            .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
+    };
+    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic);
+    Assignment::default().with_topic_partitions(topics.collect())
+}
+
+/// Handles a heartbeat that leaves the group. Returns the member that the caller must remove, or
+/// `None` for a static member that leaves temporarily and keeps its assignment.
+pub(crate) fn leave(
+    turn: &mut GroupTurn<'_>,
+    caller: &Caller<'_>,
+) -> Result<Option<MemberId>, HeartbeatError> {
+    let request = caller.request;
+    let group = consumer_group(turn.hard(), caller.group.as_str())
+        .ok_or_else(|| HeartbeatError::UnknownGroup(caller.group.clone()))?;
+    let (id, _) = admission::leaving_member(group, caller)?;
+    let id = id.clone();
+    if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_some() {
+        static_members::leave_temporarily(turn, caller.group, &id);
+        return Ok(None);
+    }
+    Ok(Some(id))
+}

@@ -1,0 +1,46 @@
+//! Tracks topic creation, deletion and expansion. An affected group refreshes its metadata on its
+//! next heartbeat.
+
+use std::sync::Arc;
+
+use highwater_types::TopicName;
+
+use super::group::ConsumerGroup;
+use super::seen_topics::Topics;
+use crate::GroupId;
+use crate::groups::{GroupTurn, Groups, HardGroup};
+
+/// Marks the groups that subscribe to a changed topic. Costs one lookup per subscribed topic.
+pub(crate) fn image_changed(shard: &mut Groups, turn: &GroupTurn<'_>) {
+    if Arc::ptr_eq(&shard.consumer_topics.topics, &turn.image.topics) {
+        return;
+    }
+    let before = record_topics(shard, turn);
+    for (id, group) in &turn.hard().groups {
+        if let HardGroup::Consumer(group) = group
+            && is_affected(group, &before, &turn.image.topics)
+        {
+            request_refresh(shard, id);
+        }
+    }
+}
+
+/// Records the current topics and returns the previous ones.
+pub(super) fn record_topics(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
+    let seen = &mut shard.consumer_topics;
+    seen.changed_at = turn.image.end_offset.get();
+    std::mem::replace(&mut seen.topics, Arc::clone(&turn.image.topics))
+}
+
+fn is_affected(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
+    let has_changed = |name: &TopicName| match (before.get(name), after.get(name)) {
+        (Some(before), Some(after)) => !Arc::ptr_eq(before, after),
+        (None, None) => false,
+        (Some(_), None) | (None, Some(_)) => true,
+    };
+    group.topics().any(|(name, _)| has_changed(name))
+}
+
+fn request_refresh(shard: &mut Groups, id: &GroupId) {
+    super::soft_state(shard, id).refresh_metadata = true;
+}

@@ -1,0 +1,82 @@
+//! The consumer group protocol (KIP-848; Kafka's `ConsumerGroup`).
+//!
+//! The coordinator computes the assignment. Every change of members, subscriptions or topics bumps
+//! the group epoch, and a target assignment is computed for that epoch. Each heartbeat reconciles
+//! one member towards its target, so that a partition never has two owners.
+//!
+//! Start reading at `heartbeat`. Requests of classic members in a consumer group are handled in
+//! `migration`.
+
+pub(super) mod admission;
+mod assignor;
+mod commit;
+mod current_assignment;
+mod describe;
+mod epoch;
+pub(super) mod error;
+pub(super) mod fencing;
+pub(crate) mod footprint;
+pub(crate) mod group;
+mod group_config;
+pub(super) mod heartbeat;
+mod locality;
+pub(crate) mod member;
+pub(super) mod metadata_hash;
+mod metadata_updates;
+pub(crate) mod partitions;
+pub(super) mod reconciliation;
+pub(crate) mod records;
+mod replay;
+pub(crate) mod seen_topics;
+pub(super) mod static_members;
+pub(super) mod subscription;
+pub(super) mod target_assignment;
+#[cfg(test)]
+mod tests;
+pub(super) mod timers;
+pub(super) mod tombstones;
+mod validate;
+
+use highwater_types::error_code::ErrorCode;
+
+use self::group::ConsumerSoftState;
+use self::group_config::GroupTimeouts;
+use super::{GroupTurn, Groups, consumer_group};
+use crate::GroupId;
+pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
+pub(super) use describe::describe;
+pub(super) use metadata_updates::image_changed;
+pub(super) use replay::apply;
+pub(super) use subscription::{has_outdated_patterns, match_new_topics, may_match_patterns};
+
+/// Records the current topics and starts the timers of every consumer group after a load.
+pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+    metadata_updates::record_topics(shard, turn);
+    timers::loaded(shard, turn);
+}
+
+/// Deletes the group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
+pub(super) fn delete(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+) -> Result<(), ErrorCode> {
+    let state = consumer_group(turn.hard(), group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
+    if !state.is_empty() {
+        return Err(ErrorCode::NonEmptyGroup);
+    }
+    tombstones::write(turn, group);
+    shard.consumer.remove(group);
+    Ok(())
+}
+
+fn soft_state<'a>(shard: &'a mut Groups, group: &GroupId) -> &'a mut ConsumerSoftState {
+    if !shard.consumer.contains_key(group) {
+        shard.consumer.insert(group.clone(), ConsumerSoftState::default());
+    }
+    shard.consumer.get_mut(group).expect("inserted above")
+}
+
+fn timeouts_of(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> GroupTimeouts {
+    GroupTimeouts::of(&shard.settings, turn.image, group.as_str())
+}

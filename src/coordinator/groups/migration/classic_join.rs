@@ -1,0 +1,278 @@
+//! JoinGroup from a classic member of a consumer group.
+//!
+//! For a classic member, JoinGroup plays the role of ConsumerGroupHeartbeat: it reports the owned
+//! partitions and advances reconciliation. The member then fetches its assignment with SyncGroup.
+//! Its generation id is its member epoch.
+
+use bytes::Bytes;
+use highwater_metadata::Image;
+use highwater_types::error_code::ErrorCode;
+use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
+use super::downgrade;
+use crate::groups::classic::{self, responses};
+use crate::groups::consumer::admission::AdmittedMember;
+use crate::groups::consumer::group::ConsumerGroup;
+use crate::groups::consumer::member::empty_subscription;
+use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::consumer::records::{ClassicMemberMetadata, ConsumerMemberValue};
+use crate::groups::consumer::subscription::{self, MemberUpdate};
+use crate::groups::consumer::{
+    reconciliation, static_members, target_assignment, timers, tombstones,
+};
+use crate::groups::{
+    Call, GroupReply, GroupSettings, GroupTurn, Groups, Migration, consumer_group,
+};
+use crate::machine::Token;
+use crate::{GroupId, InstanceId, MemberId};
+
+/// From this version on, a new dynamic member first receives a member id and then joins with it
+/// (KIP-394).
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+
+/// A rejected join.
+struct JoinError {
+    /// The member id to return in the response.
+    member: String,
+    error: ErrorCode,
+}
+
+/// A join that has passed validation.
+struct ValidatedJoin {
+    admitted_member: AdmittedMember,
+    subscription: Subscription,
+}
+
+pub(crate) fn join(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    call: Call<JoinGroupRequest>,
+    token: Token,
+) {
+    let group = GroupId::new(&call.request.group_id);
+    let is_empty = consumer_group(turn.hard(), group.as_str()).is_none_or(ConsumerGroup::is_empty);
+    if is_empty {
+        delete_empty_group(shard, turn, &group, &call.request);
+        return classic::join(shard, turn, call, token);
+    }
+    let response = match check(shard, turn, &group, &call) {
+        Ok(joining) => GroupReply::Join(admit(shard, turn, &group, &call, &joining)),
+        Err(JoinError { member, error }) => responses::join_error(&member, error),
+    };
+    turn.respond(token, response);
+}
+
+/// Deletes an empty consumer group if the request may create a classic group in its place.
+fn delete_empty_group(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    request: &JoinGroupRequest,
+) {
+    if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
+        tombstones::write(turn, group);
+        shard.consumer.remove(group);
+    }
+}
+
+fn has_valid_session_timeout(settings: &GroupSettings, request: &JoinGroupRequest) -> bool {
+    let min = settings.group_min_session_timeout_ms;
+    let max = settings.group_max_session_timeout_ms;
+    (min..=max).contains(&request.session_timeout_ms)
+}
+
+/// Validates the join without changing any state.
+fn check(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    id: &GroupId,
+    call: &Call<JoinGroupRequest>,
+) -> Result<ValidatedJoin, JoinError> {
+    let settings = &shard.settings;
+    let request = &call.request;
+    if !has_valid_session_timeout(settings, request) {
+        let member = request.member_id.to_string();
+        return Err(JoinError { member, error: ErrorCode::InvalidSessionTimeout });
+    }
+    // Kafka throws these errors as exceptions, so its response has no member id.
+    let join_error = |error| JoinError { member: String::new(), error };
+    let group = consumer_group(turn.hard(), id.as_str())
+        .ok_or_else(|| join_error(ErrorCode::UnknownMemberId))?;
+    if settings.consumer_migration == Migration::Disabled
+        || !supports_common_protocol(group, request)
+    {
+        return Err(join_error(ErrorCode::InconsistentGroupProtocol));
+    }
+    if !has_capacity(settings, group, request) {
+        return Err(join_error(ErrorCode::GroupMaxSizeReached));
+    }
+    let is_unknown = request.member_id.is_empty();
+    let member = match is_unknown {
+        true => MemberId::new(&turn.new_id().to_string()),
+        false => MemberId::new(&request.member_id),
+    };
+    if is_unknown && request.group_instance_id.is_none() && call.version >= MEMBER_ID_REQUIRED_SINCE
+    {
+        let error = ErrorCode::MemberIdRequired;
+        return Err(JoinError { member: member.to_string(), error });
+    }
+    let admitted_member = admitted_member(group, request, member).map_err(join_error)?;
+    let first = request.protocols.first().map(|protocol| &protocol.metadata);
+    let subscription = consumer_protocol::read_subscription(first.map_or(&[][..], |bytes| bytes))
+        .map_err(|_| join_error(ErrorCode::InconsistentGroupProtocol))?;
+    Ok(ValidatedJoin { admitted_member, subscription })
+}
+
+/// True if all classic members of the group support one of the request's protocols.
+fn supports_common_protocol(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
+    let is_common = |name: &str| group.classic_protocol_supporters(name) == group.classic_members();
+    &*request.protocol_type == PROTOCOL_TYPE
+        && request.protocols.iter().any(|protocol| is_common(&protocol.name))
+}
+
+fn has_capacity(
+    settings: &GroupSettings,
+    group: &ConsumerGroup,
+    request: &JoinGroupRequest,
+) -> bool {
+    let instance = request.group_instance_id.as_deref();
+    group.members().len() < settings.consumer_max_size
+        || group.member(&request.member_id).is_some()
+        || instance.is_some_and(|instance| group.static_member(instance).is_some())
+}
+
+fn admitted_member(
+    group: &ConsumerGroup,
+    request: &JoinGroupRequest,
+    member: MemberId,
+) -> Result<AdmittedMember, ErrorCode> {
+    let Some(instance) = request.group_instance_id.as_deref() else {
+        return Ok(match group.member_with_id(member.as_str()) {
+            Some((id, _)) => AdmittedMember::Existing(id.clone()),
+            None => AdmittedMember::New(member),
+        });
+    };
+    match group.static_member(instance) {
+        Some((old, _)) if request.member_id.is_empty() => {
+            Ok(AdmittedMember::Replaces { old: old.clone(), new: member })
+        }
+        None if request.member_id.is_empty() => Ok(AdmittedMember::New(member)),
+        Some((id, _)) if *id == member => Ok(AdmittedMember::Existing(id.clone())),
+        Some(_) => Err(ErrorCode::FencedInstanceId),
+        None => Err(ErrorCode::UnknownMemberId),
+    }
+}
+
+fn admit(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    call: &Call<JoinGroupRequest>,
+    joining: &ValidatedJoin,
+) -> JoinGroupResponse {
+    let id = joining.admitted_member.id();
+    let becomes_classic =
+        downgrade::join_triggers_downgrade(shard, turn, group, &joining.admitted_member);
+    if let AdmittedMember::Replaces { old, new } = &joining.admitted_member {
+        static_members::replace(turn, group, old, new);
+    }
+    let known =
+        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
+    let is_known = known.is_some();
+    let before = known.map_or_else(empty_subscription, |member| member.subscription.clone());
+    let after = updated_metadata(&before, call, &joining.subscription);
+    let change = MemberUpdate { is_known, before, after };
+    let subscribed = subscription::apply_update(shard, turn, group, id, change);
+    let has_target = has_target(turn, group);
+    if !becomes_classic {
+        target_assignment::update(shard, turn, group);
+    }
+    if !becomes_classic || has_target {
+        let image = turn.image;
+        let reported = || Some(owned(image, &joining.subscription));
+        reconciliation::reconcile(turn, group, id, reported, subscribed);
+    }
+    let response = join_response(turn, group, id);
+    if becomes_classic {
+        downgrade::downgrade(shard, turn, group, &[], !has_target);
+    } else {
+        timers::stop_join(turn, group, id);
+        timers::start_session(turn, group, id, call.request.session_timeout_ms);
+        timers::start_sync(turn, group, id, rebalance_timeout_ms(call));
+    }
+    response
+}
+
+/// True if the target assignment is up to date with the group epoch.
+fn has_target(turn: &GroupTurn<'_>, group: &GroupId) -> bool {
+    let known = consumer_group(turn.hard(), group.as_str());
+    known.is_some_and(|group| group.target.epoch >= group.epoch)
+}
+
+/// The member's metadata, updated from the request.
+fn updated_metadata(
+    before: &ConsumerMemberValue,
+    call: &Call<JoinGroupRequest>,
+    subscription: &Subscription,
+) -> ConsumerMemberValue {
+    let request = &call.request;
+    let instance = request.group_instance_id.as_deref().map(InstanceId::new);
+    let copied = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+    let protocols = request.protocols.iter();
+    ConsumerMemberValue {
+        instance_id: instance.or_else(|| before.instance_id.clone()),
+        rack_id: subscription.rack.clone().or_else(|| before.rack_id.clone()),
+        client_id: call.client.id.to_string(),
+        client_host: call.client.host.to_string(),
+        subscribed_topic_names: subscription::topic_names(
+            subscription.topics.iter().map(String::as_str),
+        ),
+        subscribed_topic_regex: Some(String::new()),
+        rebalance_timeout_ms: match rebalance_timeout_ms(call) {
+            -1 => before.rebalance_timeout_ms,
+            requested => requested,
+        },
+        server_assignor: before.server_assignor.clone(),
+        classic: Some(ClassicMemberMetadata {
+            session_timeout_ms: request.session_timeout_ms,
+            supported_protocols: protocols
+                .map(|protocol| (protocol.name.to_string(), copied(&protocol.metadata)))
+                .collect(),
+        }),
+    }
+}
+
+/// Version 0 has no separate rebalance timeout.
+fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
+    match call.version {
+        0 => call.request.session_timeout_ms,
+        _ => call.request.rebalance_timeout_ms,
+    }
+}
+
+/// The partitions that the member reports as owned, without those of unknown topics.
+fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
+    let known = |(name, partitions): &(String, Vec<i32>)| {
+        let id = image.topic(name)?.id;
+        Some(partitions.iter().map(move |at| TopicIdPartition::new(id, *at)).collect::<Vec<_>>())
+    };
+    subscription.owned.iter().filter_map(known).flatten().collect()
+}
+
+/// Builds a follower's response: the coordinator computes the assignment, so no member leads.
+fn join_response(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGroupResponse {
+    let text = |text: &str| StrBytes::from_string(text.to_owned());
+    let response = JoinGroupResponse::default()
+        .with_member_id(text(id.as_str()))
+        .with_protocol_type(Some(StrBytes::from_static_str(PROTOCOL_TYPE)));
+    let known =
+        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
+    let Some(member) = known else { return response };
+    let protocols =
+        member.subscription.classic.iter().flat_map(|classic| &classic.supported_protocols);
+    response
+        .with_generation_id(member.current.epoch)
+        .with_protocol_name(protocols.map(|(name, _)| text(name)).next())
+}

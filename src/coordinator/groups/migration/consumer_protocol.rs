@@ -1,0 +1,144 @@
+//! The subscription and assignment formats that classic consumers embed in JoinGroup and SyncGroup
+//! (Kafka's `ConsumerProtocol`).
+//!
+//! ```text
+//! subscription: version i16 | topics: count i32, (length i16, name)…
+//!               | user data: length i32 (-1 null), bytes
+//!               | v1+: owned: count i32, (topic, partitions)… | v2+: generation i32
+//!               | v3+: rack: length i16 (-1 null), text
+//! assignment:   version i16 | count i32, (topic, partitions)… | user data
+//! partitions:   count i32, i32…
+//! ```
+//!
+//! Versions above 3 append fields, which are ignored. Counts in the input are never used to
+//! preallocate.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use highwater_metadata::Image;
+
+use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::consumer::records::ClassicMemberMetadata;
+
+/// The `protocol.type` of consumers.
+pub(super) const PROTOCOL_TYPE: &str = "consumer";
+
+/// The newest supported version.
+const NEWEST: i16 = 3;
+
+/// The bytes are not valid in the consumer protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("malformed consumer protocol metadata")]
+pub(crate) struct Malformed;
+
+/// A topic name and partitions of that topic.
+pub(crate) type NamedPartitions = (String, Vec<i32>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Subscription {
+    pub(crate) topics: Vec<String>,
+    pub(crate) owned: Vec<NamedPartitions>,
+    pub(crate) rack: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) partitions: Vec<NamedPartitions>,
+    pub(crate) has_user_data: bool,
+}
+
+pub(crate) fn read_subscription(mut bytes: &[u8]) -> Result<Subscription, Malformed> {
+    let version = read_version(&mut bytes)?;
+    let topics = read_list(&mut bytes, read_text)?;
+    read_user_data(&mut bytes)?;
+    let owned = if version >= 1 { read_list(&mut bytes, read_topic)? } else { Vec::new() };
+    if version >= 2 {
+        bytes.try_get_i32().map_err(|_| Malformed)?;
+    }
+    let rack = if version >= 3 { read_nullable_text(&mut bytes)? } else { None };
+    Ok(Subscription { topics, owned, rack })
+}
+
+pub(crate) fn read_assignment(mut bytes: &[u8]) -> Result<Assignment, Malformed> {
+    read_version(&mut bytes)?;
+    let partitions = read_list(&mut bytes, read_topic)?;
+    let has_user_data = read_user_data(&mut bytes)? > 0;
+    Ok(Assignment { partitions, has_user_data })
+}
+
+/// Serializes partitions as a classic consumer assignment.
+pub(super) fn member_assignment(
+    image: &Image,
+    classic: &ClassicMemberMetadata,
+    partitions: &[TopicIdPartition],
+) -> Bytes {
+    let named = |chunk: &[TopicIdPartition]| -> Option<NamedPartitions> {
+        let topic = image.topic_by_id(chunk[0].topic)?;
+        Some((topic.name.to_string(), chunk.iter().map(|at| at.partition.get()).collect()))
+    };
+    let named: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect();
+    let subscription = classic.supported_protocols.first().map(|(_, bytes)| bytes);
+    write_assignment(subscription.map_or(&[][..], |bytes| bytes), &named)
+}
+
+/// Serializes an assignment in the version of the member's `subscription`.
+pub(crate) fn write_assignment(subscription: &[u8], partitions: &[NamedPartitions]) -> Bytes {
+    let version = read_version(&mut &*subscription).unwrap_or(0);
+    let mut bytes = BytesMut::new();
+    bytes.put_i16(version);
+    bytes.put_i32(count(partitions.len()));
+    for (topic, partitions) in partitions {
+        bytes.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
+        bytes.put_slice(topic.as_bytes());
+        bytes.put_i32(count(partitions.len()));
+        partitions.iter().for_each(|partition| bytes.put_i32(*partition));
+    }
+    bytes.put_i32(-1);
+    bytes.freeze()
+}
+
+fn read_version(bytes: &mut &[u8]) -> Result<i16, Malformed> {
+    let version = bytes.try_get_i16().map_err(|_| Malformed)?;
+    if version < 0 { Err(Malformed) } else { Ok(version.min(NEWEST)) }
+}
+
+fn read_list<T>(
+    bytes: &mut &[u8],
+    item: fn(&mut &[u8]) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let count = bytes.try_get_i32().map_err(|_| Malformed)?;
+    if count < 0 {
+        return Err(Malformed);
+    }
+    (0..count).map(|_| item(bytes)).collect::<Result<Vec<T>, Malformed>>()
+}
+
+fn read_topic(bytes: &mut &[u8]) -> Result<NamedPartitions, Malformed> {
+    let partition = |bytes: &mut &[u8]| bytes.try_get_i32().map_err(|_| Malformed);
+    Ok((read_text(bytes)?, read_list(bytes, partition)?))
+}
+
+fn read_text(bytes: &mut &[u8]) -> Result<String, Malformed> {
+    read_nullable_text(bytes)?.ok_or(Malformed)
+}
+
+fn read_nullable_text(bytes: &mut &[u8]) -> Result<Option<String>, Malformed> {
+    let length = bytes.try_get_i16().map_err(|_| Malformed)?;
+    let Ok(length) = usize::try_from(length) else { return Ok(None) };
+    let (text, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
+    *bytes = rest;
+    std::str::from_utf8(text).map(|text| Some(text.to_owned())).map_err(|_| Malformed)
+}
+
+/// Skips the user data and returns its length, which is 0 for null.
+fn read_user_data(bytes: &mut &[u8]) -> Result<usize, Malformed> {
+    let length = bytes.try_get_i32().map_err(|_| Malformed)?;
+    let Ok(length) = usize::try_from(length) else { return Ok(0) };
+    let (_, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
+    *bytes = rest;
+    Ok(length)
+}
+
+/// An assignment holds only existing partitions, so its counts are far below 2^31.
+fn count(length: usize) -> i32 {
+    i32::try_from(length).unwrap_or(i32::MAX)
+}

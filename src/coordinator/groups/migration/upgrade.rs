@@ -1,0 +1,221 @@
+//! Upgrades a classic group to a consumer group when the first member of the consumer protocol
+//! joins.
+
+use highwater_metadata::Image;
+use highwater_types::Timestamp;
+
+use super::consumer_protocol::{self, Malformed};
+use crate::groups::classic::group::ClassicGroup;
+use crate::groups::classic::member::Member as ClassicMember;
+use crate::groups::consumer::admission::Caller;
+use crate::groups::consumer::error::HeartbeatError;
+use crate::groups::consumer::member::{CurrentAssignment, JOIN_EPOCH, MemberState};
+use crate::groups::consumer::partitions::{
+    self, AssignedPartition, AssignedPartitions, Target, TopicIdPartition,
+};
+use crate::groups::consumer::records::{
+    ClassicMemberMetadata, ConsumerGroupValue, ConsumerMemberValue, TargetAssignmentValue,
+    TargetMemberValue,
+};
+use crate::groups::consumer::{metadata_hash, subscription, timers};
+use crate::groups::{GroupRecord, GroupTurn, Groups, HardGroup, classic, consumer_group};
+use crate::{GroupId, MemberId};
+
+/// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it
+/// if it is empty. On success the group is a consumer group, or does not exist and the request is a
+/// join.
+pub(crate) fn upgrade_if_classic(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    let id = caller.group;
+    let is_join = caller.request.member_epoch == JOIN_EPOCH;
+    if matches!(turn.hard().groups.get(id), Some(HardGroup::Consumer(_))) {
+        return Ok(());
+    }
+    match shard.classic.get(id) {
+        None if is_join => Ok(()),
+        None => Err(HeartbeatError::UnknownGroup(id.clone())),
+        Some(_) if !is_join => Err(HeartbeatError::UnknownMember {
+            group: id.clone(),
+            member: caller.member.to_string(),
+        }),
+        Some(group) if group.is_empty() => {
+            classic::remove_for_upgrade(shard, turn, id);
+            Ok(())
+        }
+        Some(group) => {
+            check_upgrade(shard, group, caller)?;
+            let generation = group.generation;
+            let members = upgraded_members(turn.image, group).map_err(|reason| {
+                classic::interrupt_rebalance(shard, turn, id);
+                upgrade_error(id, reason)
+            })?;
+            classic::remove_for_upgrade(shard, turn, id);
+            write_upgraded(turn, id, generation, members);
+            Ok(())
+        }
+    }
+}
+
+fn upgrade_error(group: &GroupId, reason: &'static str) -> HeartbeatError {
+    HeartbeatError::UpgradeRejected { group: group.clone(), reason }
+}
+
+/// The user data of a custom assignor would be lost in the upgrade.
+const NO_CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+                                  assignor before re-attempting the upgrade";
+const MALFORMED: &str = "the embedded consumer protocol is malformed";
+
+fn check_upgrade(
+    shard: &Groups,
+    group: &ClassicGroup,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    let settings = &shard.settings;
+    let refused = |reason| Err(upgrade_error(caller.group, reason));
+    let count = group.members().len();
+    let instance = caller.request.instance_id.as_deref();
+    let is_known = group.members().any(|(id, member)| {
+        *id == caller.member
+            || (instance.is_some()
+                && member.instance.as_ref().map(|instance| instance.as_str()) == instance)
+    });
+    if !settings.consumer_migration.upgrades() {
+        refused("online upgrade is disabled")
+    } else if !group.uses_consumer_protocol() {
+        refused("the group does not use the consumer embedded protocol")
+    } else if count > settings.consumer_max_size {
+        refused("the group size exceeds the consumer group maximum size")
+    } else if count == settings.consumer_max_size && !is_known {
+        Err(HeartbeatError::GroupFull(count))
+    } else {
+        Ok(())
+    }
+}
+
+/// A classic member converted for the consumer group.
+struct UpgradedMember {
+    id: MemberId,
+    subscription: ConsumerMemberValue,
+    assigned: Target,
+}
+
+fn upgraded_members(
+    image: &Image,
+    group: &ClassicGroup,
+) -> Result<Vec<UpgradedMember>, &'static str> {
+    group.members().map(|(id, member)| upgraded_member(image, group, id, member)).collect()
+}
+
+fn upgraded_member(
+    image: &Image,
+    group: &ClassicGroup,
+    id: &MemberId,
+    member: &ClassicMember,
+) -> Result<UpgradedMember, &'static str> {
+    let malformed = |Malformed| MALFORMED;
+    let selected =
+        group.protocol.as_deref().and_then(|protocol| member.protocols.subscription(protocol));
+    let bytes = selected.or_else(|| member.protocols.iter().next().map(|(_, bytes)| bytes));
+    let parsed = consumer_protocol::read_subscription(bytes.map_or(&[][..], |bytes| bytes))
+        .map_err(malformed)?;
+    let assigned = assigned(image, &member.assignment)?;
+    let protocols = member.protocols.iter();
+    let subscription = ConsumerMemberValue {
+        instance_id: member.instance.clone(),
+        rack_id: parsed.rack,
+        client_id: member.client.id.to_string(),
+        client_host: member.client.host.to_string(),
+        subscribed_topic_names: subscription::topic_names(parsed.topics.iter().map(String::as_str)),
+        subscribed_topic_regex: Some(String::new()),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        server_assignor: None,
+        classic: Some(ClassicMemberMetadata {
+            session_timeout_ms: member.session_timeout_ms,
+            supported_protocols: protocols
+                .map(|(name, bytes)| (name.to_string(), bytes.clone()))
+                .collect(),
+        }),
+    };
+    Ok(UpgradedMember { id: id.clone(), subscription, assigned })
+}
+
+/// Parses a classic assignment. It is empty if the member has not completed SyncGroup.
+fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
+    if bytes.is_empty() {
+        return Ok(Target::new());
+    }
+    let malformed = |Malformed| MALFORMED;
+    let assignment = consumer_protocol::read_assignment(bytes).map_err(malformed)?;
+    if assignment.has_user_data {
+        return Err(NO_CUSTOM_ASSIGNOR);
+    }
+    let mut assigned = Target::new();
+    for (topic, partitions) in &assignment.partitions {
+        if let Some(topic) = image.topic(topic) {
+            assigned.extend(partitions.iter().map(|at| TopicIdPartition::new(topic.id, *at)));
+        }
+    }
+    assigned.sort_unstable();
+    assigned.dedup();
+    Ok(assigned)
+}
+
+/// Writes the upgraded group in Kafka's record order. Each member's classic assignment becomes both
+/// its target and its current assignment.
+fn write_upgraded(
+    turn: &mut GroupTurn<'_>,
+    id: &GroupId,
+    generation: i32,
+    members: Vec<UpgradedMember>,
+) {
+    let group = || id.clone();
+    for member in &members {
+        turn.write(GroupRecord::ConsumerMember {
+            group: group(),
+            member: member.id.clone(),
+            value: Some(member.subscription.clone()),
+        });
+    }
+    let topics =
+        consumer_group(turn.hard(), id.as_str()).into_iter().flat_map(|group| group.topics());
+    let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let metadata_hash = metadata_hash::of_group(turn.image, topics);
+    let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
+    turn.write(GroupRecord::ConsumerGroup { group: group(), value });
+    for member in &members {
+        let topic_partitions = partitions::target_to_record(&member.assigned);
+        turn.write(GroupRecord::TargetMember {
+            group: group(),
+            member: member.id.clone(),
+            value: Some(TargetMemberValue { topic_partitions }),
+        });
+    }
+    let value = Some(TargetAssignmentValue {
+        assignment_epoch: generation,
+        assignment_timestamp: Timestamp::new(0),
+    });
+    turn.write(GroupRecord::TargetAssignment { group: group(), value });
+    for UpgradedMember { id: member, subscription, assigned } in members {
+        let since_epoch = generation;
+        let assigned: AssignedPartitions = assigned
+            .into_iter()
+            .map(|at| AssignedPartition { id: at, assignment_epoch: since_epoch })
+            .collect();
+        let state = MemberState::Stable;
+        let pending_revocation = AssignedPartitions::new();
+        let current = CurrentAssignment {
+            epoch: generation,
+            previous_epoch: generation,
+            state,
+            assigned,
+            pending_revocation,
+        };
+        let value = Some(current.to_record());
+        let session_ms = subscription.classic.map_or(0, |classic| classic.session_timeout_ms);
+        timers::start_session(turn, id, &member, session_ms);
+        turn.write(GroupRecord::CurrentAssignment { group: group(), member, value });
+    }
+}

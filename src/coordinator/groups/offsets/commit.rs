@@ -1,0 +1,175 @@
+//! OffsetCommit.
+
+use highwater_types::error_code::ErrorCode;
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, Uuid};
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::records::OffsetCommitValue;
+use super::{bulk_delete, commit_size};
+use crate::GroupId;
+use crate::groups::{
+    Call, Client, GroupKind, GroupRecord, GroupReply, GroupTurn, Groups, classic, consumer, streams,
+};
+use crate::machine::Token;
+
+/// The `retention_time_ms` that selects the broker's default.
+const DEFAULT_RETENTION: i64 = -1;
+
+/// Handles OffsetCommit from a group member or from a consumer with manual assignment.
+pub(crate) fn commit(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    call: &Call<OffsetCommitRequest>,
+    token: Token,
+) {
+    let offsets = call.request.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions
+            .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
+    });
+    let allowed = check(shard, turn, call)
+        .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
+    let group = GroupId::new(&call.request.group_id);
+    let is_repeated = allowed.is_ok() && changes_nothing(shard, turn, &call.request);
+    let topics = call.request.topics.iter().map(|topic| match allowed {
+        Ok(()) if is_repeated => {
+            shard.metrics.group_offset_commits.add(topic.partitions.len() as u64);
+            topic_response(topic, |_| Ok(()))
+        }
+        Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
+        Err(error) => topic_response(topic, |_| Err(error)),
+    });
+    let response = OffsetCommitResponse::default().with_topics(topics.collect());
+    turn.respond(token, GroupReply::CommitOffsets(response));
+}
+
+/// The response that fails every partition of `request`.
+pub(crate) fn commit_error(request: &OffsetCommitRequest, error: ErrorCode) -> GroupReply {
+    let topics = request.topics.iter().map(|topic| topic_response(topic, |_| Err(error)));
+    GroupReply::CommitOffsets(OffsetCommitResponse::default().with_topics(topics.collect()))
+}
+
+fn check(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    call: &Call<OffsetCommitRequest>,
+) -> Result<(), ErrorCode> {
+    match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
+        Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
+        Some(GroupKind::Streams) => streams::check_commit(turn.hard(), call),
+        // The group has no members, so only a commit without a generation is valid.
+        Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
+            Err(ErrorCode::UnknownMemberId)
+        }
+        Some(GroupKind::Simple) => Ok(()),
+        Some(GroupKind::Classic) | None => classic::check_commit(shard, turn, call),
+    }
+}
+
+/// True if the group has no members.
+pub(super) fn accepts_outside_commit(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+) -> bool {
+    let group_id = StrBytes::from_string(group.as_str().to_owned()).into();
+    let request = OffsetCommitRequest::default().with_group_id(group_id);
+    let client = Client { id: "".into(), host: "".into() };
+    check(shard, turn, &Call { version: 0, client, request }).is_ok()
+}
+
+/// True if a recent commit has stored every offset of `request`. The response still waits until
+/// that commit is durable.
+fn changes_nothing(shard: &Groups, turn: &GroupTurn<'_>, request: &OffsetCommitRequest) -> bool {
+    let offsets = &turn.hard().offsets;
+    let group = request.group_id.as_str();
+    let is_stored = |topic: &OffsetCommitRequestTopic, partition: &OffsetCommitRequestPartition| {
+        let index = PartitionIndex::new(partition.partition_index);
+        let Some(stored) = offsets.get(group, &topic.name, index) else { return false };
+        let requested_id = Uuid::from_bytes(topic.topic_id.into_bytes());
+        let age_ms = turn.now.wall.get().saturating_sub(stored.commit_timestamp.get());
+        (0..shard.expiry.commit_refresh_ms).contains(&age_ms)
+            && turn.image.topic(&topic.name).is_some_and(|known| known.id == stored.topic_id)
+            && (requested_id.is_zero() || requested_id == stored.topic_id)
+            && stored.offset.get() == partition.committed_offset
+            && stored.leader_epoch.get() == partition.committed_leader_epoch
+            && stored.metadata == partition.committed_metadata.as_deref().unwrap_or("")
+            && stored.expire_timestamp.is_none()
+            // A commit supersedes the offset of an open transaction.
+            && !offsets.pending().is_unstable(group, &topic.name, index)
+    };
+    shard.expiry.commit_refresh_ms > 0
+        && request.retention_time_ms == DEFAULT_RETENTION
+        && request.topics.iter().all(|topic| topic.partitions.iter().all(|at| is_stored(topic, at)))
+}
+
+fn commit_topic(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    retention_ms: i64,
+    requested: &OffsetCommitRequestTopic,
+) -> OffsetCommitResponseTopic {
+    let known = turn.image.topic(&requested.name);
+    let topic =
+        known.map(|known| known.name.clone()).or_else(|| TopicName::new(&requested.name).ok());
+    let now = turn.now.wall;
+    let expire_timestamp = (retention_ms != DEFAULT_RETENTION)
+        .then(|| Timestamp::new(now.get().saturating_add(retention_ms)));
+    let topic_id = known.map_or(Uuid::ZERO, |known| known.id);
+    let requested_id = Uuid::from_bytes(requested.topic_id.into_bytes());
+    // The topic was deleted, and possibly recreated, while the request was queued.
+    let topic = topic.filter(|_| requested_id.is_zero() || requested_id == topic_id);
+    topic_response(requested, |partition| {
+        let topic = topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let metadata = partition.committed_metadata.as_deref().unwrap_or("");
+        if exceeds_length(metadata, shard.settings.offset_metadata_max_bytes) {
+            return Err(ErrorCode::OffsetMetadataTooLarge);
+        }
+        let index = PartitionIndex::new(partition.partition_index);
+        bulk_delete::before_commit(shard, turn, group, &topic, index);
+        turn.write(GroupRecord::OffsetCommit {
+            group: group.clone(),
+            topic,
+            partition: index,
+            value: Some(OffsetCommitValue {
+                offset: Offset::new(partition.committed_offset),
+                leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),
+                metadata: metadata.to_owned(),
+                commit_timestamp: now,
+                expire_timestamp,
+                topic_id,
+            }),
+        });
+        shard.metrics.group_offset_commits.increment();
+        Ok(())
+    })
+}
+
+/// Compares the length in UTF-16 code units, as Kafka does. That never exceeds the byte length.
+pub(super) fn exceeds_length(text: &str, max: usize) -> bool {
+    text.len() > max && text.encode_utf16().count() > max
+}
+
+/// Builds the response for one topic, with partitions in request order.
+fn topic_response(
+    requested: &OffsetCommitRequestTopic,
+    mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ErrorCode>,
+) -> OffsetCommitResponseTopic {
+    let partitions = requested.partitions.iter().map(|partition| {
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
+    });
+    OffsetCommitResponseTopic::default()
+        .with_name(requested.name.clone())
+        .with_topic_id(requested.topic_id)
+        .with_partitions(partitions.collect())
+}

@@ -1,0 +1,161 @@
+//! The three steps from a change to a member's assignment: bump the group epoch, compute the target
+//! assignment for it, and move the member to its target.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_metadata::Image;
+use highwater_types::{TopicId, TopicName};
+
+use super::group::ShareGroup;
+use super::records::{ShareAssignmentValue, ShareEpochValue, ShareGroupEntry};
+use super::{ShareTurn, assignor, write};
+use crate::groups::consumer::metadata_hash;
+use crate::groups::consumer::partitions::{self, Target, TopicIdPartition};
+use crate::groups::consumer::records::{TargetAssignmentValue, TargetMemberValue};
+use crate::{GroupId, MemberId};
+
+/// Bumps the group epoch if the members, the subscribed topics or the assignable partitions have
+/// changed. Returns true if it did.
+pub(super) fn refresh_epoch(turn: &mut ShareTurn<'_>, id: &GroupId, members_changed: bool) -> bool {
+    let Some(group) = turn.hard().get(id.as_str()) else { return false };
+    let hash = metadata_hash::of_group(turn.image, group.subscribed_topics(turn.image).into_iter());
+    let has_changed = members_changed
+        || hash != group.metadata.metadata_hash
+        || !group.needs_assignment() && assignable(turn.image, group) != targeted(group);
+    if has_changed {
+        let epoch = group.metadata.epoch.saturating_add(1);
+        let value = ShareEpochValue { epoch, metadata_hash: hash };
+        write(turn, id, ShareGroupEntry::Epoch(Some(value)));
+    }
+    has_changed
+}
+
+/// The subscribed partitions that have share state.
+fn assignable(image: &Image, group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
+    let topics = group.subscribed_topics(image).into_iter();
+    topics.flat_map(|topic| group.partitions.initialized.of_topic(topic.id)).collect()
+}
+
+/// The partitions in the target assignment.
+fn targeted(group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
+    group.targets.values().flatten().copied().collect()
+}
+
+/// Computes the target assignment for the group epoch. If the assignment interval has not passed,
+/// returns the milliseconds that are left. While the memory pool is full, a larger assignment is
+/// postponed too.
+pub(super) fn update_target(
+    turn: &mut ShareTurn<'_>,
+    id: &GroupId,
+    interval_ms: i32,
+) -> Option<i32> {
+    let group = turn.hard().get(id.as_str()).filter(|group| group.needs_assignment())?;
+    if let Some(left_ms) = interval_left_ms(turn, group, interval_ms) {
+        return Some(left_ms);
+    }
+    let targets = compute_targets(turn.image, group);
+    let size_before: usize = group.targets.values().map(Vec::len).sum();
+    if targets.iter().map(Vec::len).sum::<usize>() > size_before && !turn.admit_growth() {
+        return None;
+    }
+    let changed = group.members.keys().zip(targets);
+    let changed = changed.filter(|(member, target)| group.targets.get(*member) != Some(target));
+    let changed: Vec<_> = changed.map(|(member, target)| (member.clone(), target)).collect();
+    let assignment_epoch = group.metadata.epoch;
+    for (member, target) in changed {
+        write(turn, id, ShareGroupEntry::Target(member, Some(to_value(&target))));
+    }
+    let value = TargetAssignmentValue { assignment_epoch, assignment_timestamp: turn.now.wall };
+    write(turn, id, ShareGroupEntry::TargetEpoch(Some(value)));
+    None
+}
+
+/// Applies `share.assignment.interval.ms`, except to the first partitions of a group, which would
+/// otherwise always wait for it. A timestamp in the future means that the clock has stepped back.
+fn interval_left_ms(turn: &ShareTurn<'_>, group: &ShareGroup, interval_ms: i32) -> Option<i32> {
+    let elapsed_ms =
+        turn.now.wall.get().saturating_sub(group.target_epoch.assignment_timestamp.get());
+    let elapsed_ms = i32::try_from(elapsed_ms)
+        .ok()
+        .filter(|elapsed_ms| (0..interval_ms).contains(elapsed_ms))?;
+    let is_first =
+        group.targets.values().all(Vec::is_empty) && !assignable(turn.image, group).is_empty();
+    (!is_first).then_some(interval_ms - elapsed_ms)
+}
+
+/// Returns the target of each member, in the order of `group.members`. Members with equal
+/// subscriptions share all partitions evenly; otherwise each topic is shared by its subscribers.
+fn compute_targets(image: &Image, group: &ShareGroup) -> Vec<Target> {
+    let previous: Vec<_> = group.members.keys().map(|member| group.target_of(member)).collect();
+    let subscriptions: Vec<_> =
+        group.members.values().map(|member| &member.subscribed_topic_names).collect();
+    if subscriptions.windows(2).all(|pair| pair[0] == pair[1]) {
+        let partitions: Vec<_> = assignable(image, group).into_iter().collect();
+        return assignor::assign(&previous, &partitions);
+    }
+    let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
+    for (member, names) in subscriptions.into_iter().enumerate() {
+        for topic in topic_ids(image, names) {
+            subscribers.entry(topic).or_default().push(member);
+        }
+    }
+    let mut targets = vec![Target::new(); previous.len()];
+    for (topic, members) in subscribers {
+        let partitions: Vec<_> = group.partitions.initialized.of_topic(topic).collect();
+        let held: Vec<_> =
+            members.iter().map(|&member| of_topic(previous[member], topic)).collect();
+        for (member, assigned) in members.into_iter().zip(assignor::assign(&held, &partitions)) {
+            targets[member].extend(assigned);
+        }
+    }
+    targets
+}
+
+fn topic_ids(image: &Image, names: &[TopicName]) -> BTreeSet<TopicId> {
+    names.iter().filter_map(|name| image.topic(name.as_str())).map(|topic| topic.id).collect()
+}
+
+fn of_topic(sorted: &[TopicIdPartition], topic: TopicId) -> &[TopicIdPartition] {
+    let start = sorted.partition_point(|at| at.topic < topic);
+    &sorted[start..sorted.partition_point(|at| at.topic <= topic)]
+}
+
+/// Moves a member to its target, without the topics that it no longer subscribes to. Returns true
+/// if its partitions changed.
+pub(super) fn reconcile(
+    turn: &mut ShareTurn<'_>,
+    id: &GroupId,
+    member: &MemberId,
+    epoch_was_bumped: bool,
+) -> bool {
+    let Some(group) = turn.hard().get(id.as_str()) else { return false };
+    let current = group.current_of(member);
+    let member_epoch = group.target_epoch.assignment_epoch;
+    let has_new_epoch = current.epoch != member_epoch;
+    if !has_new_epoch && !epoch_was_bumped {
+        return false;
+    }
+    let names = group.members.get(member).map_or(&[][..], |member| &member.subscribed_topic_names);
+    let subscribed = topic_ids(turn.image, names);
+    let target = group.target_of(member).iter().filter(|at| subscribed.contains(&at.topic));
+    let assigned: Target = target.copied().collect();
+    let moved = assigned != current.assigned;
+    if has_new_epoch || moved {
+        let value = ShareAssignmentValue {
+            member_epoch,
+            previous_member_epoch: if has_new_epoch {
+                current.epoch
+            } else {
+                current.previous_epoch
+            },
+            assigned: partitions::target_to_record(&assigned),
+            ..ShareAssignmentValue::default()
+        };
+        write(turn, id, ShareGroupEntry::Current(member.clone(), Some(value)));
+    }
+    moved
+}
+
+fn to_value(target: &[TopicIdPartition]) -> TargetMemberValue {
+    TargetMemberValue { topic_partitions: partitions::target_to_record(target) }
+}

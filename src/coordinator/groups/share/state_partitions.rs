@@ -1,0 +1,198 @@
+//! The partitions of a group that have share state, or whose state is being created or deleted.
+//!
+//! An intended change is recorded before it is made, so that it can be finished after a crash.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_metadata::{Image, Topic};
+use highwater_types::{Offset, TopicId, TopicName};
+
+use super::group::TOPIC_BYTES;
+use super::partition_runs::PartitionRuns;
+use super::records::{NamedPartitions, ShareGroupEntry, StatePartitionsValue};
+use super::{ShareGroups, ShareTurn, write};
+use crate::GroupId;
+use crate::groups::consumer::partitions::TopicIdPartition;
+
+/// An element of a set, in a node that is half full.
+const ELEMENT_BYTES: usize = 2 * size_of::<TopicIdPartition>() + 4;
+
+/// What Kafka records as the name of a topic that no longer exists.
+const UNKNOWN_TOPIC: &str = "<UNKNOWN>";
+
+/// Beyond this size of the awaited topics, the oldest are forgotten.
+const AWAITED_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct StatePartitions {
+    /// While its offset is being reset, a partition is also in `initialized`.
+    pub(super) initializing: BTreeSet<TopicIdPartition>,
+    pub(super) initialized: PartitionRuns,
+    pub(super) deleting: BTreeSet<TopicId>,
+    /// The topics that did not exist when a member subscribed, or were deleted while the group had
+    /// state in them. All records of a topic with such a name are newer than the group's interest.
+    awaited: Vec<TopicName>,
+    /// Of the topics with state, since the metadata forgets the name of a deleted topic.
+    names: BTreeMap<TopicId, TopicName>,
+}
+
+impl StatePartitions {
+    pub(super) fn of(value: &StatePartitionsValue) -> Self {
+        let flatten = |topics: &[NamedPartitions]| {
+            let mut all = BTreeSet::new();
+            for NamedPartitions { topic_id: topic, partitions, .. } in topics {
+                let identify = |&partition| TopicIdPartition { topic: *topic, partition };
+                all.extend(partitions.iter().map(identify));
+            }
+            all
+        };
+        let mut initialized = PartitionRuns::default();
+        initialized.extend(flatten(&value.initialized));
+        Self {
+            initializing: flatten(&value.initializing),
+            initialized,
+            deleting: value.deleting.iter().map(|(id, _)| *id).collect(),
+            awaited: value.awaited.clone(),
+            names: value
+                .initialized
+                .iter()
+                .chain(&value.initializing)
+                .filter_map(name_of)
+                .collect(),
+        }
+    }
+
+    pub(super) fn has_unfinished_changes(&self) -> bool {
+        !self.initializing.is_empty() || !self.deleting.is_empty()
+    }
+
+    /// The start offset of new state. `None` applies `share.auto.offset.reset`.
+    ///
+    /// A partition starts at 0 if that could skip records which came after the group's interest: in
+    /// an awaited topic, in a further partition of a known topic (as in Kafka), and in a known
+    /// partition whose state has been lost.
+    pub(super) fn first_start_offset(&self, image: &Image, topic: TopicId) -> Option<Offset> {
+        let is_known = self.initialized.of_topic(topic).next().is_some();
+        let is_awaited =
+            image.topic_by_id(topic).is_some_and(|topic| self.awaited.contains(&topic.name));
+        (is_known || is_awaited).then_some(Offset::ZERO)
+    }
+
+    fn await_topics(&mut self, mut names: BTreeSet<TopicName>) {
+        for name in &self.awaited {
+            names.remove(name);
+        }
+        self.awaited.extend(names);
+        let mut bytes: usize = self.awaited.iter().map(name_bytes).sum();
+        self.awaited.retain(|name| {
+            let fits = bytes <= AWAITED_BYTES_MAX;
+            bytes -= name_bytes(name);
+            fits
+        });
+    }
+
+    /// Every topic that has, or may have, share state.
+    pub(super) fn topics(&self) -> BTreeSet<TopicId> {
+        let mut topics = self.deleting.clone();
+        topics.extend(self.initializing.iter().map(|at| at.topic));
+        topics.extend(self.initialized.topics());
+        topics
+    }
+
+    pub(super) fn retain_topics(&mut self, keep: impl Fn(TopicId) -> bool) {
+        self.initializing.retain(|at| keep(at.topic));
+        self.initialized.retain_topics(&keep);
+        self.deleting.retain(|topic| keep(*topic));
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let elements = self.initializing.len() + self.deleting.len() + self.names.len();
+        let names: usize = self.awaited.iter().chain(self.names.values()).map(name_bytes).sum();
+        elements * ELEMENT_BYTES + names + self.initialized.bytes()
+    }
+
+    fn to_value(&self, image: &Image) -> StatePartitionsValue {
+        let name = |id| {
+            image.topic_by_id(id).map_or(UNKNOWN_TOPIC, |topic| topic.name.as_str()).to_owned()
+        };
+        let by_topic = |partitions: Vec<TopicIdPartition>| {
+            let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+            let topics = topics.map(|chunk| NamedPartitions {
+                topic_id: chunk[0].topic,
+                topic_name: name(chunk[0].topic),
+                partitions: chunk.iter().map(|at| at.partition).collect(),
+            });
+            topics.collect()
+        };
+        StatePartitionsValue {
+            initializing: by_topic(self.initializing.iter().copied().collect()),
+            initialized: by_topic(self.initialized.iter().collect()),
+            deleting: self.deleting.iter().map(|id| (*id, name(*id))).collect(),
+            awaited: self.awaited.clone(),
+        }
+    }
+}
+
+fn name_of(topic: &NamedPartitions) -> Option<(TopicId, TopicName)> {
+    Some((topic.topic_id, TopicName::new(&topic.topic_name).ok()?))
+}
+
+fn name_bytes(name: &TopicName) -> usize {
+    TOPIC_BYTES + name.as_str().len()
+}
+
+/// All partitions of a topic.
+pub(super) fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicIdPartition> {
+    (0..).zip(&topic.partitions).map(|(index, _)| TopicIdPartition::new(topic.id, index))
+}
+
+/// Writes a record if `change` alters the partitions of an existing group.
+pub(super) fn update(
+    turn: &mut ShareTurn<'_>,
+    id: &GroupId,
+    change: impl FnOnce(&mut StatePartitions),
+) {
+    let Some(group) = turn.hard().get(id.as_str()) else { return };
+    let mut partitions = group.partitions.clone();
+    change(&mut partitions);
+    let StatePartitions { awaited, initialized, .. } = &mut partitions;
+    awaited.retain(|name| {
+        let topic = turn.image.topic(name.as_str());
+        topic.is_none_or(|topic| initialized.of_topic(topic.id).next().is_none())
+    });
+    if partitions != group.partitions {
+        let value = partitions.to_value(turn.image);
+        write(turn, id, ShareGroupEntry::StatePartitions(Some(value)));
+    }
+}
+
+/// Records the subscribed topics that do not exist yet.
+pub(super) fn await_missing_topics(turn: &mut ShareTurn<'_>, id: &GroupId) {
+    let Some(group) = turn.hard().get(id.as_str()) else { return };
+    let subscribed = group.members.values().flat_map(|member| &member.subscribed_topic_names);
+    let missing = subscribed.filter(|name| turn.image.topic(name.as_str()).is_none());
+    let missing: BTreeSet<_> = missing.cloned().collect();
+    if !missing.is_empty() {
+        update(turn, id, |partitions| partitions.await_topics(missing));
+    }
+}
+
+/// Removes deleted topics from every group. The share coordinator drops their state by itself.
+pub(super) fn forget_deleted_topics(shard: &ShareGroups, turn: &mut ShareTurn<'_>) {
+    let image = turn.image;
+    if !turn.hard().topics.has_deleted(image) {
+        return;
+    }
+    let exists = |topic| image.topic_by_id(topic).is_some();
+    for id in turn.hard().ids_where(|group| !group.partitions.topics().into_iter().all(exists)) {
+        let settings = shard.settings.resolve(image, id.as_str());
+        update(turn, &id, |partitions| {
+            if settings.new_topics_start_at_zero {
+                let deleted = partitions.names.iter().filter(|(topic, _)| !exists(**topic));
+                let deleted = deleted.map(|(_, name)| name.clone()).collect();
+                partitions.await_topics(deleted);
+            }
+            partitions.retain_topics(exists);
+        });
+    }
+}

@@ -1,0 +1,300 @@
+//! Streams groups (KIP-1071; Kafka's `StreamsGroup`).
+//!
+//! The protocol is that of consumer groups with tasks in place of partitions. The first member
+//! sends the application's topology, from which the coordinator derives the internal topics and the
+//! tasks. Every change of members, topics or assignment settings bumps the group epoch, a target
+//! assignment is computed for that epoch, and each heartbeat reconciles one member towards it.
+//!
+//! Start reading at `heartbeat`. The hard state is in `group_state::streams`, where `offsets` can
+//! see it. `group_shard` runs this state machine beside the other group types. Missing internal
+//! topics are returned with the response, and created by the caller's session.
+
+mod activity;
+mod admission;
+mod assignor;
+mod commit;
+mod describe;
+mod endpoints;
+mod error;
+pub(crate) mod group;
+pub(crate) mod hard_state;
+mod heartbeat;
+mod membership;
+pub mod messages;
+mod reconciliation;
+pub(crate) mod records;
+mod response;
+pub(crate) mod tasks;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use highwater_config::streams::StreamsSettings;
+use highwater_metadata::Image;
+use highwater_observe::{Counter, info};
+use highwater_types::wire::Wire;
+
+use self::activity::Activity;
+use self::group::{GroupState, MemberState, StreamsGroup};
+use self::hard_state::StreamsGroupsHard;
+use self::messages::{DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic};
+use self::records::{StreamsEntry, StreamsGroupRecord};
+use super::Call;
+use super::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use crate::{Footprint, GroupId, MemberId};
+pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
+pub(crate) use error::HeartbeatError;
+pub use response::EARLY_HEARTBEAT_MS;
+pub use topology::InvalidTopology;
+
+/// A command runs on the blocking pool if it, or its group, is this large. A routine heartbeat of
+/// a large group does not.
+const SLOW_BYTES: usize = 1 << 20;
+
+/// The same for a group that consumes this many partitions.
+const SLOW_PARTITIONS: usize = 2_000;
+
+/// How much a known member's metadata may grow while memory is exhausted.
+const GROWTH_BYTES_MAX: usize = 4 * 1024;
+
+type StreamsTurn<'a> = Turn<'a, StreamsGroups>;
+
+/// Resolves the settings of a group against a metadata image.
+pub trait StreamsSettingsSource: Debug + Send + Sync {
+    fn resolve(&self, image: &Image, group: &str) -> StreamsSettings;
+}
+
+/// The soft state of the streams groups in one shard.
+#[derive(Debug)]
+pub struct StreamsGroups {
+    settings: Arc<dyn StreamsSettingsSource>,
+    /// Counts the bumps of group epochs.
+    rebalances: Arc<Counter>,
+    /// The groups that have members.
+    active: HashMap<GroupId, Activity>,
+    /// The memory of `active`.
+    footprint: Footprint,
+}
+
+#[derive(Debug)]
+pub enum StreamsCommand {
+    Heartbeat(Box<Call<HeartbeatRequest>>),
+    Describe(GroupId),
+}
+
+/// The response to the [`StreamsCommand`] of the same name.
+#[derive(Debug)]
+pub enum StreamsReply {
+    Heartbeat(HeartbeatReply),
+    Describe(DescribedGroup),
+}
+
+#[derive(Debug)]
+pub struct HeartbeatReply {
+    pub response: HeartbeatResponse,
+    /// The internal topics that the group waits for.
+    pub missing_topics: Arc<[InternalTopic]>,
+}
+
+/// Identifies a timer after which a member is removed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum StreamsTimer {
+    Session(GroupId, MemberId),
+    /// The time that a member has to revoke its tasks.
+    Rebalance(GroupId, MemberId),
+}
+
+impl From<HeartbeatResponse> for HeartbeatReply {
+    fn from(response: HeartbeatResponse) -> Self {
+        Self { response, missing_topics: Arc::default() }
+    }
+}
+
+impl StreamsCommand {
+    pub fn group_id(&self) -> &str {
+        match self {
+            Self::Heartbeat(call) => &call.request.group_id,
+            Self::Describe(id) => id.as_str(),
+        }
+    }
+
+    pub(super) fn is_join(&self) -> bool {
+        matches!(self, Self::Heartbeat(call) if call.request.member_epoch == JOIN_EPOCH)
+    }
+
+    /// The response if the id belongs to another type of group.
+    pub(super) fn reply_for_other_type(&self) -> StreamsReply {
+        let other_type = HeartbeatError::OtherType(self.group_id().into());
+        match self {
+            Self::Heartbeat(call) => {
+                let error = admission::validate(&call.request).err().unwrap_or(other_type);
+                StreamsReply::Heartbeat(error.response().into())
+            }
+            Self::Describe(_) => StreamsReply::Describe(describe::failed(&other_type)),
+        }
+    }
+}
+
+impl StreamsGroups {
+    pub fn new(settings: Arc<dyn StreamsSettingsSource>, rebalances: Arc<Counter>) -> Self {
+        Self { settings, rebalances, active: HashMap::new(), footprint: Footprint::default() }
+    }
+
+    /// True if `command` is a heartbeat that would succeed. It must not be a leave.
+    pub(super) fn would_accept(&self, turn: &StreamsTurn<'_>, command: &StreamsCommand) -> bool {
+        let StreamsCommand::Heartbeat(call) = command else { return false };
+        admission::validate(&call.request).is_ok()
+            && heartbeat::check(self, turn, &command.group_id().into(), &call.request).is_ok()
+    }
+
+    /// Deletes a group that has no members, but not its offsets.
+    pub(super) fn delete(turn: &mut StreamsTurn<'_>, id: &GroupId) {
+        write(turn, id, StreamsEntry::TargetEpoch(None));
+        write(turn, id, StreamsEntry::Epoch(None));
+        write(turn, id, StreamsEntry::Topology(None));
+    }
+
+    fn heartbeat(
+        &mut self,
+        turn: &mut StreamsTurn<'_>,
+        call: &Call<HeartbeatRequest>,
+    ) -> Result<HeartbeatReply, HeartbeatError> {
+        admission::validate(&call.request)?;
+        let id = GroupId::new(&call.request.group_id);
+        if call.request.member_epoch < JOIN_EPOCH {
+            return membership::leave(self, turn, &id, &call.request).map(HeartbeatReply::from);
+        }
+        let checked = heartbeat::check(self, turn, &id, &call.request)?;
+        Ok(heartbeat::apply(self, turn, &id, call, checked))
+    }
+
+    /// Gives every member of a loaded group a full session timeout.
+    fn resume(&mut self, turn: &mut StreamsTurn<'_>, id: &GroupId) {
+        let Some(group) = turn.hard().get(id.as_str()).filter(|group| !group.members.is_empty())
+        else {
+            return;
+        };
+        let session_ms = self.settings.resolve(turn.image, id.as_str()).session_timeout_ms;
+        let mut activity = Activity::new(&self.footprint);
+        let mut timers = Vec::new();
+        for (member, state) in &group.members {
+            timers.push((StreamsTimer::Session(id.clone(), member.clone()), session_ms));
+            if state.current.state == MemberState::Unrevoked
+                && state.current.epoch != STATIC_LEAVE_EPOCH
+            {
+                let timer = StreamsTimer::Rebalance(id.clone(), member.clone());
+                timers.push((timer, state.metadata.rebalance_timeout_ms));
+            }
+            if state.metadata.user_endpoint.is_some() {
+                // The epoch is not stored. Counting from 0 again would repeat epochs that members
+                // remember, and they would keep outdated endpoints.
+                activity.endpoints.epoch = turn.now.wall.get() as i32 & i32::MAX;
+            }
+        }
+        self.active.insert(id.clone(), activity);
+        timers.into_iter().for_each(|(timer, delay_ms)| turn.set_timer(timer, delay_ms.into()));
+    }
+}
+
+fn write(turn: &mut StreamsTurn<'_>, group: &GroupId, entry: StreamsEntry) {
+    turn.write(StreamsGroupRecord { group: group.clone(), entry });
+}
+
+impl Machine for StreamsGroups {
+    type Command = StreamsCommand;
+    type Reply = StreamsReply;
+    type Record = StreamsGroupRecord;
+    type Hard = StreamsGroupsHard;
+    type Timer = StreamsTimer;
+    type Errand = std::convert::Infallible;
+
+    fn decide(&mut self, turn: &mut StreamsTurn<'_>, command: StreamsCommand, token: Token) {
+        let reply = match command {
+            StreamsCommand::Heartbeat(call) => StreamsReply::Heartbeat(
+                self.heartbeat(turn, &call).unwrap_or_else(|error| error.response().into()),
+            ),
+            StreamsCommand::Describe(id) => {
+                StreamsReply::Describe(describe::describe(self, turn, &id))
+            }
+        };
+        turn.respond(token, reply);
+    }
+
+    fn expired(&mut self, turn: &mut StreamsTurn<'_>, timer: StreamsTimer) {
+        let (group, member, timeout) = match timer {
+            StreamsTimer::Session(group, member) => (group, member, "session"),
+            StreamsTimer::Rebalance(group, member) => (group, member, "rebalance"),
+        };
+        info!(?group, ?member, "removing streams group member after its {timeout} timeout");
+        membership::remove(self, turn, &group, &member);
+    }
+
+    fn loaded(&mut self, turn: &mut StreamsTurn<'_>) {
+        for id in Vec::from_iter(turn.hard().ids().cloned()) {
+            self.resume(turn, &id);
+        }
+    }
+
+    fn image_changed(&mut self, _: &mut StreamsTurn<'_>) {
+        self.active.values_mut().for_each(|activity| activity.is_current = false);
+    }
+
+    fn apply(hard: &mut StreamsGroupsHard, entry: &Entry<StreamsGroupRecord>) {
+        if let Entry::Record(record) = entry {
+            hard.apply(record);
+        }
+    }
+
+    fn encode(record: &StreamsGroupRecord) -> KeyValue {
+        record.encode()
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, InvalidRecord> {
+        StreamsGroupRecord::decode(key, value)
+    }
+
+    fn state_bytes(&self, hard: &StreamsGroupsHard) -> usize {
+        hard.bytes() + self.footprint.bytes()
+    }
+
+    /// True for a new member, or for a known one whose metadata is much larger than before.
+    fn grows(&self, hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool {
+        let StreamsCommand::Heartbeat(call) = command else { return false };
+        let request = &call.request;
+        let group = hard.get(command.group_id());
+        let known = group.and_then(|group| {
+            let by_instance = || Some(group.static_member(request.instance_id.as_ref()?)?.1);
+            group.members.get(request.member_id.as_str()).or_else(by_instance)
+        });
+        let Some(known) = known else { return command.is_join() };
+        let bytes = request.client_tags.heap_bytes()
+            + request.user_endpoint.heap_bytes()
+            + request.process_id.heap_bytes()
+            + request.rack_id.heap_bytes();
+        bytes > known.metadata.heap_bytes() + GROWTH_BYTES_MAX
+    }
+
+    fn is_slow(&self, hard: &StreamsGroupsHard, command: &StreamsCommand, _: Now) -> bool {
+        let group = hard.get(command.group_id());
+        let is_large = group.is_some_and(|group| group.bytes() >= SLOW_BYTES);
+        let StreamsCommand::Heartbeat(call) = command else { return is_large };
+        let activity = self.active.get(command.group_id()).filter(|activity| activity.is_current);
+        // Until the topology is configured, the number of its partitions is unknown.
+        let Some((activity, resolved)) =
+            activity.and_then(|activity| Some((activity, activity.resolved.as_ref()?)))
+        else {
+            return group.is_some() || command.is_join();
+        };
+        let request = &call.request;
+        let is_routine = !membership::describes_member(request)
+            && activity.endpoints.is_known_to(request)
+            && group.map(StreamsGroup::state) == Some(GroupState::Stable);
+        request.heap_bytes() >= SLOW_BYTES
+            || !is_routine && (is_large || resolved.topology.input_partitions >= SLOW_PARTITIONS)
+    }
+}
