@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use highwater_observe::warn;
+use highwater_types::error_code::ErrorCode;
 use highwater_types::{ProducerIdAndEpoch, TransactionVersion, Uuid};
 
+use crate::machine::{Machine, Turn};
 use crate::{GroupId, TransactionalId};
 
 /// A client request with its context.
@@ -68,4 +71,23 @@ pub struct GroupOverview {
     pub members: usize,
     /// Committed offsets.
     pub offsets: Vec<(highwater_types::TopicPartition, highwater_types::Offset)>,
+}
+
+/// Fails with `POLICY_VIOLATION`, which clients do not retry, if a response of `bytes` about
+/// `group` exceeds the limit.
+pub(crate) fn check_response_size<M: Machine>(
+    turn: &Turn<'_, M>,
+    group: &str,
+    bytes: usize,
+) -> Result<(), ErrorCode> {
+    let Some(limit) = turn.exceeded_limit(bytes, |limits| limits.response_bytes_max) else {
+        return Ok(());
+    };
+    warn!(
+        ?group,
+        bytes,
+        limit,
+        "group response exceeds the memory budget; rejecting the request with POLICY_VIOLATION; raise highwater.memory.bytes"
+    );
+    Err(ErrorCode::PolicyViolation)
 }

@@ -7,7 +7,7 @@ use super::idle::with_group;
 use super::migration::{self, consumer_heartbeat};
 use super::{
     Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupTimer, GroupTurn, Groups,
-    GroupsHard, HardGroup, admin, classic, consumer, growth, offsets, oversized, records,
+    GroupsHard, HardGroup, admin, admission, classic, consumer, offsets, records,
 };
 use crate::GroupId;
 use crate::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
@@ -26,7 +26,7 @@ impl Groups {
         token: Token,
     ) {
         self.consumer_topics.caller = caller;
-        if let Some(refusal) = oversized::error_response(turn, &command) {
+        if let Some(refusal) = admission::error_response(turn, &command) {
             return turn.respond(token, refusal);
         }
         match command.group_id() {
@@ -192,11 +192,11 @@ impl Machine for Groups {
     }
 
     fn grows(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        growth::grows(self, hard, command)
+        admission::grows(self, hard, command)
     }
 
     fn adds_group(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        growth::adds_group(self, hard, command)
+        admission::adds_group(self, hard, command)
     }
 
     fn may_start_batch(record: &GroupRecord) -> bool {

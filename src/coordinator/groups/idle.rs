@@ -7,8 +7,7 @@
 use highwater_types::Timestamp;
 
 use super::classic::group::ClassicGroup;
-use super::classic::records::ClassicGroupValue;
-use super::classic::restore::restore_group;
+use super::classic::records::{ClassicGroupValue, restore_group};
 use super::consumer::group::ConsumerGroup;
 use super::{GroupKind, GroupTurn, Groups, GroupsHard, HardGroup};
 use crate::GroupId;

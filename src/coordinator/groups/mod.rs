@@ -13,23 +13,19 @@
 
 mod admin;
 pub mod admin_requests;
+mod admission;
 mod classic;
 mod commands;
 mod consumer;
 mod dispatch;
-mod growth;
 mod idle;
 mod interest;
-mod kind;
 mod listing;
 mod migration;
 mod offsets;
-mod other_type;
-mod oversized;
 pub mod plain_member;
 mod record_codec;
 pub mod records;
-mod response_size;
 mod settings;
 pub mod shard;
 pub mod share;
@@ -64,30 +60,30 @@ use kafka_protocol::protocol::StrBytes;
 use self::classic::group::ClassicGroup;
 use self::classic::records::ClassicGroupValue;
 use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
+use self::consumer::metadata_updates::SeenTopics;
 use self::consumer::partitions::TopicIdPartition;
 use self::consumer::records::{
     ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, RegularExpressionValue,
     TargetAssignmentValue, TargetMemberValue,
 };
-use self::consumer::seen_topics::SeenTopics;
 use self::interest::NewPartitionProgress;
 use self::offsets::cleanup::{Deletions, Expiry};
 use self::offsets::committed::CommittedOffsets;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::records::OffsetCommitValue;
 use self::offsets::verifications::Verifications;
-use self::streams::hard_state::StreamsGroupsHard;
+use self::streams::group::StreamsGroupsHard;
 use crate::machine::Turn;
 use crate::packed::PackedMap;
 use crate::transactions::TransactionError;
 use crate::{Footprint, GroupId, MemberId};
+pub(crate) use commands::check_response_size;
 pub use commands::{Call, Client, GroupEffect, GroupOverview, MarkerError, VerifyTransaction};
-pub use consumer::seen_topics::TopicVisibility;
+pub use consumer::metadata_updates::TopicVisibility;
 pub(crate) use idle::{IdleGroup, with_group};
-pub(crate) use kind::GroupKind;
+pub(crate) use listing::GroupKind;
 pub use listing::{GroupFilter, GroupSummary};
 pub use offsets::cleanup::OffsetKeeper;
-pub(crate) use response_size::check_response_size;
 pub use settings::{GroupSettings, Migration, PROTECT_POSITIONS};
 pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 

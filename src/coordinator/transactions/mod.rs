@@ -17,7 +17,6 @@ mod commands;
 mod delayed;
 mod describe;
 mod end_txn;
-mod error;
 mod expiry;
 mod hard_state;
 mod init_producer_id;
@@ -26,11 +25,9 @@ mod markers;
 mod metadata;
 mod outcome;
 mod record;
-mod settings;
 mod shard;
 #[cfg(test)]
 mod simulation;
-mod state;
 #[cfg(test)]
 mod test_coordinator;
 #[cfg(test)]
@@ -41,29 +38,28 @@ mod two_phase;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use highwater_config::Layers;
 use highwater_observe::Metrics;
 use highwater_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 use self::delayed::{DelayedCommands, PendingCommand};
 use self::expiry::ExpiryRound;
-pub use self::markers::GATEWAY_TRANSACTIONS;
 use self::markers::PendingMarkers;
 use self::topic_ids::TopicIds;
-use super::TransactionalId;
-use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use crate::TransactionalId;
+use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 pub use commands::{
     End, InitProducer, ListFilter, Partitions, TransactionCommand, TransactionDescription,
-    TransactionEffect, TransactionListing, TransactionOverview, TransactionReply, WriteMarkers,
+    TransactionEffect, TransactionError, TransactionListing, TransactionOverview, TransactionReply,
+    WriteMarkers,
 };
 pub use describe::for_each_listed;
-pub use error::TransactionError;
 pub use hard_state::TransactionsHard;
-pub use metadata::Transaction;
+pub use markers::GATEWAY_TRANSACTIONS;
+pub use metadata::{Transaction, TransactionState};
 pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
-pub use settings::TransactionSettings;
 pub use shard::{TransactionRequest, TransactionShard};
-pub use state::TransactionState;
 pub use two_phase::TwoPhase;
 
 /// A turn on a shard of the transaction coordinator.
@@ -314,5 +310,26 @@ impl Machine for Transactions {
 
     fn evict_idle(&mut self, turn: &mut TransactionTurn<'_>) -> usize {
         expiry::evict(self, turn)
+    }
+}
+
+/// Broker-level settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "fields are named as the settings")]
+pub struct TransactionSettings {
+    pub transaction_max_timeout_ms: i32,
+    pub transactional_id_expiration_ms: i64,
+    pub remove_expired_transaction_cleanup_interval_ms: i64,
+}
+
+impl TransactionSettings {
+    /// Reads the settings at startup.
+    pub fn of(layers: Layers<'_>) -> Self {
+        Self {
+            transaction_max_timeout_ms: layers.int("transaction.max.timeout.ms"),
+            transactional_id_expiration_ms: layers.number("transactional.id.expiration.ms"),
+            remove_expired_transaction_cleanup_interval_ms: layers
+                .number("transaction.remove.expired.transaction.cleanup.interval.ms"),
+        }
     }
 }

@@ -13,8 +13,7 @@ use highwater_types::error_code::ErrorCode;
 use highwater_types::{Timestamp, TopicName};
 
 use super::footprint::{GROUP_BYTES, member_bytes, pending_bytes, protocols_bytes};
-use super::member::{Awaiting, Member, Protocols};
-use super::pending::PendingMembers;
+use super::member::{Awaiting, Member, PendingMembers, Protocols};
 use super::subscription;
 use crate::footprint::FootprintPart;
 use crate::{Footprint, GroupId, InstanceId, MemberId, java};

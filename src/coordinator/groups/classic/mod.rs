@@ -31,22 +31,15 @@
 //! - A protocol that a member lists twice counts once.
 
 mod context;
-mod convert;
-mod describe;
 pub(crate) mod footprint;
 pub(crate) mod group;
-mod heartbeat;
 mod join;
-pub(super) mod leave;
 pub(crate) mod member;
 mod offsets;
-pub(crate) mod pending;
-mod persist;
 mod rebalance;
 pub(crate) mod records;
 pub(super) mod responses;
-pub(crate) mod restore;
-mod static_members;
+pub(super) mod sessions;
 mod subscription;
 mod sync;
 #[cfg(test)]
@@ -63,15 +56,15 @@ use self::join::JoinRequest;
 use super::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
 use crate::GroupId;
 use crate::machine::Token;
-pub(super) use convert::{
+pub(super) use context::{
     create_from_downgrade, interrupt_rebalance, rebalance, remove_for_upgrade,
 };
-pub(super) use describe::describe;
 pub(super) use offsets::{
     OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, delete,
     offset_expiry,
 };
-pub(super) use persist::{apply, loaded};
+pub(super) use records::{apply, loaded};
+pub(super) use responses::describe;
 
 /// Handles JoinGroup for a group that is not a consumer group. The response may be sent in a later
 /// turn.
@@ -129,13 +122,13 @@ pub(super) fn leave(
     call: Call<LeaveGroupRequest>,
     token: Token,
 ) {
-    let leaving = leave::leaving_members(&call);
+    let leaving = sessions::leaving_members(&call);
     let response = match find_for_member(shard, turn, &call.request.group_id) {
         Ok(mut context) => context.leave(call.version, &leaving),
         Err(error @ ErrorCode::InvalidGroupId) => {
             GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.number()))
         }
-        Err(error) => leave::leave_response(call.version, &leaving, |_| Err(error)),
+        Err(error) => sessions::leave_response(call.version, &leaving, |_| Err(error)),
     };
     turn.respond(token, response);
 }
@@ -182,7 +175,7 @@ fn create_if_first(
     if !group.supports(&request.protocol_type, &request.protocols) {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
-    turn.write(persist::record(&group));
+    turn.write(records::record(&group));
     shard.classic.insert(id.clone(), group);
     Ok(())
 }

@@ -1,11 +1,22 @@
-//! Type 2: a group of the classic protocol. Version 4 is version 3 in the flexible encoding.
+//! The record of a classic group (type 2): its layout, and how it is written, replayed and loaded.
+//! Version 4 is version 3 in the flexible encoding.
+//!
+//! As in Kafka, the record is written when the group is created, when a generation completes, when
+//! the last member leaves and when a static member is replaced. A restart therefore returns to the
+//! last completed generation; members of a newer one get an error on their next request and rejoin.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_types::Timestamp;
 use highwater_types::wire::{StructReader, wire_structs};
 
+use super::context::GroupContext;
+use super::group::{ClassicGroup, State};
+use super::member::{Member, Protocols};
 use crate::groups::record_codec::RecordValue;
-use crate::{InstanceId, MemberId};
+use crate::groups::{ClassicTimer, Client, GroupRecord, GroupTurn, Groups, GroupsHard, HardGroup};
+use crate::{Footprint, GroupId, InstanceId, MemberId};
 
 wire_structs! {
     /// A classic group as of its last completed rebalance (Kafka's `GroupMetadataValue`).
@@ -48,5 +59,126 @@ impl RecordValue for ClassicGroupValue {
                 member.rebalance_timeout_ms = member.session_timeout_ms;
             }
         }
+    }
+}
+
+/// Builds the record of the group's current state.
+pub(super) fn record(group: &ClassicGroup) -> GroupRecord {
+    let value = ClassicGroupValue {
+        protocol_type: group.protocol_type.as_deref().unwrap_or("").to_owned(),
+        generation: group.generation,
+        protocol: group.protocol.as_deref().map(str::to_owned),
+        leader: group.leader.clone(),
+        current_state_timestamp: group.state_timestamp,
+        members: group.members().map(|(id, member)| member_value(group, id, member)).collect(),
+    };
+    GroupRecord::ClassicGroup { group: group.id.clone(), value: Some(value) }
+}
+
+fn member_value(group: &ClassicGroup, id: &MemberId, member: &Member) -> ClassicGroupMember {
+    ClassicGroupMember {
+        member_id: id.clone(),
+        group_instance_id: member.instance.clone(),
+        client_id: member.client.id.as_ref().to_owned(),
+        client_host: member.client.host.as_ref().to_owned(),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        session_timeout_ms: member.session_timeout_ms,
+        subscription: group.subscription_of(member),
+        assignment: member.assignment.clone(),
+    }
+}
+
+/// Applies a record of type 2 to the hard state.
+pub(crate) fn apply(hard: &mut GroupsHard, group: &GroupId, value: Option<&ClassicGroupValue>) {
+    match value {
+        Some(value) => hard.put(group, HardGroup::Classic(value.clone())),
+        None if matches!(hard.groups.get(group), Some(HardGroup::Classic(_))) => {
+            hard.remove(group);
+        }
+        // The tombstone must not delete a consumer group that has replaced the classic one.
+        None => {}
+    }
+}
+
+/// Rebuilds the soft state of every classic group after a load, and starts each member's session.
+pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+    shard.classic.clear();
+    for (id, group) in &turn.hard().groups {
+        if let HardGroup::Classic(value) = group {
+            shard.classic.insert(id.clone(), restore_group(id, value, &shard.footprint));
+        }
+    }
+    let settings = Arc::clone(&shard.settings);
+    let metrics = Arc::clone(&shard.metrics);
+    for group in shard.classic.values_mut() {
+        let mut context = GroupContext { group, turn, settings: &settings, metrics: &metrics };
+        for id in context.group.member_ids() {
+            context.renew_session(&id);
+        }
+        if context.group.members().len() > settings.group_max_size {
+            context.prepare_rebalance("group exceeds group.max.size");
+        }
+    }
+}
+
+impl GroupContext<'_, '_> {
+    pub(super) fn cancel_all_timers(&mut self) {
+        self.cancel_timer(ClassicTimer::Join);
+        self.cancel_timer(ClassicTimer::Sync);
+        for id in self.group.member_ids() {
+            self.cancel_timer(ClassicTimer::Session(id));
+        }
+        let pending: Vec<_> = self.group.pending.iter().cloned().collect();
+        for id in pending {
+            self.cancel_timer(ClassicTimer::Pending(id));
+        }
+    }
+}
+
+/// Rebuilds a group from its record: `Stable` if it has members, else `Empty`. Each member supports
+/// only the group's selected protocol.
+pub(crate) fn restore_group(
+    id: &GroupId,
+    value: &ClassicGroupValue,
+    footprint: &Footprint,
+) -> ClassicGroup {
+    let mut group = ClassicGroup::new(id.clone(), Timestamp::new(-1), footprint);
+    let protocol_type: Arc<str> = value.protocol_type.as_str().into();
+    let is_typed = !protocol_type.is_empty();
+    group.generation = value.generation;
+    group.protocol_type = is_typed.then(|| Arc::clone(&protocol_type));
+    group.protocol = value.protocol.as_deref().map(Arc::from);
+    let is_known =
+        |leader: &&MemberId| value.members.iter().any(|member| member.member_id == **leader);
+    group.leader = value.leader.as_ref().filter(is_known).cloned();
+    let protocol = group.protocol.clone().unwrap_or_else(|| Arc::from(""));
+    for member in &value.members {
+        if !group.has_member(member.member_id.as_str()) {
+            let restore_group = restore_member(member, &protocol);
+            group.add(member.member_id.clone(), &protocol_type, restore_group);
+        }
+    }
+    let is_empty = value.members.is_empty();
+    let state = if is_empty { State::Empty } else { State::Stable };
+    group.transition_to(state, value.current_state_timestamp);
+    group.topics = group.subscribed_topics();
+    group
+}
+
+fn restore_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
+    let client =
+        Client { id: value.client_id.as_str().into(), host: value.client_host.as_str().into() };
+    let protocols = Protocols::new([(Arc::clone(protocol), value.subscription.clone())]);
+    // Records written by Kafka before 0.10.1 have no separate rebalance timeout.
+    let has_own_timeout = value.rebalance_timeout_ms != -1;
+    Member {
+        instance: value.group_instance_id.clone(),
+        rebalance_timeout_ms: match has_own_timeout {
+            true => value.rebalance_timeout_ms,
+            false => value.session_timeout_ms,
+        },
+        session_timeout_ms: value.session_timeout_ms,
+        assignment: value.assignment.clone(),
+        ..Member::new(client, protocols)
     }
 }

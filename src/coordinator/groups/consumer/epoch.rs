@@ -2,9 +2,9 @@
 
 use highwater_observe::warn;
 
-use super::locality::Locality;
+use super::metadata_hash::{self, Locality};
 use super::records::{ConsumerGroupValue, RegularExpressionValue};
-use super::{metadata_hash, soft_state};
+use super::soft_state;
 use crate::GroupId;
 use crate::groups::interest::Interest;
 use crate::groups::{GroupRecord, GroupTurn, Groups, consumer_group};

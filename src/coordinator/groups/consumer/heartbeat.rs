@@ -13,9 +13,7 @@ use super::admission::{self, AdmittedMember, Caller};
 use super::error::HeartbeatError;
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
-use super::{
-    reconciliation, static_members, subscription, target_assignment, timeouts_of, timers, validate,
-};
+use super::{fencing, reconciliation, subscription, target_assignment, timeouts_of, timers};
 use crate::groups::{Call, GroupTurn, Groups, consumer_group};
 use crate::{GroupId, MemberId};
 
@@ -29,7 +27,7 @@ pub(crate) fn identify<'a>(
     group: &'a GroupId,
     call: &'a Call<Request>,
 ) -> Result<Caller<'a>, HeartbeatError> {
-    validate::check(&shard.settings, call)?;
+    admission::check(&shard.settings, call)?;
     let request = &call.request;
     let member = if request.member_id.is_empty() {
         MemberId::new(&turn.new_id().to_string())
@@ -50,7 +48,7 @@ pub(crate) fn join_or_stay(
     let existing = consumer_group(turn.hard(), group.as_str());
     let admitted = admission::admit(&shard.settings, existing, caller)?;
     if let AdmittedMember::Replaces { old, new } = &admitted {
-        static_members::replace(turn, group, old, new);
+        fencing::replace(turn, group, old, new);
     }
     let member = admitted.id();
     let subscribed = subscription::update(shard, turn, group, &admitted, call);
@@ -129,7 +127,7 @@ pub(crate) fn leave(
     let (id, _) = admission::leaving_member(group, caller)?;
     let id = id.clone();
     if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_some() {
-        static_members::leave_temporarily(turn, caller.group, &id);
+        fencing::leave_temporarily(turn, caller.group, &id);
         return Ok(None);
     }
     Ok(Some(id))

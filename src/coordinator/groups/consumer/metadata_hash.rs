@@ -1,5 +1,6 @@
 //! The hash of a group's subscribed topics (Kafka's `Utils.computeTopicHash` and
-//! `computeGroupHash`).
+//! `computeGroupHash`), and the racks that go into it. A partition counts for the rack of its
+//! preferred leader, so that the restart of a broker moves no consumer.
 //!
 //! It is stored with the group epoch. A different hash means that topic metadata changed and the
 //! group needs a new target assignment. It is XXH3-64 with seed 0 over these little-endian fields:
@@ -11,12 +12,14 @@
 //! group: the hash of each existing topic, sorted by name; 0 if there is none
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_metadata::{Image, PartitionState, Topic};
 use twox_hash::XxHash3_64;
 
-use super::locality::Locality;
+use super::assignor::{Rack, Racks};
+use super::group::ConsumerGroup;
 
 /// The hash of a group that subscribes to these existing topics.
 pub(crate) fn of_group<'a>(image: &Image, topics: impl Iterator<Item = &'a Arc<Topic>>) -> i64 {
@@ -82,4 +85,49 @@ fn put_count(bytes: &mut Vec<u8>, count: usize) {
 
 fn hash(bytes: &[u8]) -> i64 {
     XxHash3_64::oneshot(bytes).cast_signed()
+}
+
+/// The racks of the brokers, sorted.
+#[derive(Debug)]
+pub(super) struct Locality<'a> {
+    image: &'a Image,
+    racks: Vec<&'a str>,
+}
+
+impl<'a> Locality<'a> {
+    /// Returns `None` unless there are several racks, and a member is in one of them.
+    pub(super) fn of(image: &'a Image, group: &ConsumerGroup) -> Option<Self> {
+        let racks =
+            BTreeSet::from_iter(image.brokers.values().flat_map(|broker| broker.rack.as_deref()));
+        let locality = Self { image, racks: racks.into_iter().collect() };
+        let applies =
+            locality.racks.len() > 1 && locality.of_members(group).any(|rack| rack.is_some());
+        applies.then_some(locality)
+    }
+
+    pub(super) fn racks<'t>(
+        &self,
+        group: &ConsumerGroup,
+        topics: impl Iterator<Item = &'t Topic>,
+    ) -> Racks {
+        Racks {
+            of_members: self.of_members(group).collect(),
+            of_partitions: topics.map(|topic| self.of_partitions(topic).collect()).collect(),
+        }
+    }
+
+    pub(super) fn of_partitions(&self, topic: &Topic) -> impl Iterator<Item = Rack> {
+        topic
+            .partitions
+            .iter()
+            .map(|state| self.number(self.image.broker(*state.replicas.first()?)?.rack.as_deref()))
+    }
+
+    fn of_members(&self, group: &ConsumerGroup) -> impl Iterator<Item = Rack> {
+        group.members().map(|(_, member)| self.number(member.subscription.rack_id.as_deref()))
+    }
+
+    fn number(&self, rack: Option<&str>) -> Rack {
+        self.racks.binary_search(&rack?).ok()
+    }
 }

@@ -10,37 +10,30 @@
 pub(super) mod admission;
 mod assignor;
 mod commit;
-mod current_assignment;
 mod describe;
 mod epoch;
 pub(super) mod error;
 pub(super) mod fencing;
 pub(crate) mod footprint;
 pub(crate) mod group;
-mod group_config;
 pub(super) mod heartbeat;
-mod locality;
 pub(crate) mod member;
 pub(super) mod metadata_hash;
-mod metadata_updates;
+pub(crate) mod metadata_updates;
 pub(crate) mod partitions;
 pub(super) mod reconciliation;
 pub(crate) mod records;
-mod replay;
-pub(crate) mod seen_topics;
-pub(super) mod static_members;
+pub(super) mod replay;
 pub(super) mod subscription;
 pub(super) mod target_assignment;
 #[cfg(test)]
 mod tests;
 pub(super) mod timers;
-pub(super) mod tombstones;
-mod validate;
 
 use highwater_types::error_code::ErrorCode;
 
 use self::group::ConsumerSoftState;
-use self::group_config::GroupTimeouts;
+use self::timers::GroupTimeouts;
 use super::{GroupTurn, Groups, consumer_group};
 use crate::GroupId;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
@@ -65,7 +58,7 @@ pub(super) fn delete(
     if !state.is_empty() {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    tombstones::write(turn, group);
+    replay::write(turn, group);
     shard.consumer.remove(group);
     Ok(())
 }

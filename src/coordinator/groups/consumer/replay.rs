@@ -1,5 +1,5 @@
 //! Applies records of types 3 to 8 and 16 to the hard state (Kafka's
-//! `GroupMetadataManager.replay`).
+//! `GroupMetadataManager.replay`), and writes the tombstones that delete a consumer group.
 //!
 //! Replay assumes no more order than a compacted log preserves: a member's assignment may precede
 //! its subscription, and a tombstone may refer to a key that was never seen.
@@ -9,8 +9,8 @@ use highwater_types::Timestamp;
 use super::group::{ConsumerGroup, TargetAssignment};
 use super::member::CurrentAssignment;
 use super::partitions;
-use crate::GroupId;
-use crate::groups::{GroupRecord, GroupsHard, HardGroup};
+use crate::groups::{GroupRecord, GroupTurn, GroupsHard, HardGroup, consumer_group};
+use crate::{GroupId, MemberId};
 
 /// Applies a consumer group record. Other record types are ignored.
 pub(crate) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
@@ -88,4 +88,29 @@ fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
             group.set_resolved(expression, value.clone());
         }
     }
+}
+
+/// Writes a tombstone for every record of the group, in Kafka's order.
+pub(crate) fn write(turn: &mut GroupTurn<'_>, id: &GroupId) {
+    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let members: Vec<MemberId> = group.members().map(|(id, _)| id.clone()).collect();
+    let patterns: Vec<String> = group.resolved_patterns.keys().cloned().collect();
+    let group = || id.clone();
+    for member in &members {
+        let member = member.clone();
+        turn.write(GroupRecord::CurrentAssignment { group: group(), member, value: None });
+    }
+    for member in &members {
+        let member = member.clone();
+        turn.write(GroupRecord::TargetMember { group: group(), member, value: None });
+    }
+    turn.write(GroupRecord::TargetAssignment { group: group(), value: None });
+    for member in members {
+        turn.write(GroupRecord::ConsumerMember { group: group(), member, value: None });
+    }
+    for expression in patterns {
+        turn.write(GroupRecord::RegularExpression { group: group(), expression, value: None });
+    }
+    turn.write(GroupRecord::ConsumerGroupPartitions { group: group(), is_tombstone: true });
+    turn.write(GroupRecord::ConsumerGroup { group: group(), value: None });
 }

@@ -6,10 +6,10 @@ use highwater_types::TopicName;
 
 use super::assignor::{self, AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions};
 use super::group::ConsumerGroup;
-use super::group_config;
-use super::locality::Locality;
+use super::metadata_hash::Locality;
 use super::partitions::{self, Target};
 use super::records::{TargetAssignmentValue, TargetMemberValue};
+use super::timers;
 use crate::groups::{GroupRecord, GroupSettings, GroupTurn, Groups, consumer_group};
 use crate::{GroupId, MemberId};
 
@@ -21,8 +21,7 @@ pub(crate) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     if group.target.epoch >= group.epoch {
         return;
     }
-    let interval_ms =
-        group_config::assignment_interval_ms(&shard.settings, turn.image, id.as_str());
+    let interval_ms = timers::assignment_interval_ms(&shard.settings, turn.image, id.as_str());
     if !is_due(group, i64::from(interval_ms), turn.now.wall.get()) {
         return;
     }

@@ -19,9 +19,7 @@ use crate::groups::consumer::member::empty_subscription;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::{ClassicMemberMetadata, ConsumerMemberValue};
 use crate::groups::consumer::subscription::{self, MemberUpdate};
-use crate::groups::consumer::{
-    reconciliation, static_members, target_assignment, timers, tombstones,
-};
+use crate::groups::consumer::{fencing, reconciliation, replay, target_assignment, timers};
 use crate::groups::{
     Call, GroupReply, GroupSettings, GroupTurn, Groups, Migration, consumer_group,
 };
@@ -72,7 +70,7 @@ fn delete_empty_group(
     request: &JoinGroupRequest,
 ) {
     if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
-        tombstones::write(turn, group);
+        replay::write(turn, group);
         shard.consumer.remove(group);
     }
 }
@@ -176,7 +174,7 @@ fn admit(
     let becomes_classic =
         downgrade::join_triggers_downgrade(shard, turn, group, &joining.admitted_member);
     if let AdmittedMember::Replaces { old, new } = &joining.admitted_member {
-        static_members::replace(turn, group, old, new);
+        fencing::replace(turn, group, old, new);
     }
     let known =
         consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));

@@ -8,8 +8,8 @@ use kafka_protocol::messages::{
 
 use super::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
 use super::downgrade;
-use crate::groups::classic::leave::{leave_response, leaving_members};
 use crate::groups::classic::responses;
+use crate::groups::classic::sessions::{leave_response, leaving_members};
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::{Member, MemberState, MemberWithId};
 use crate::groups::consumer::partitions::{TopicIdPartition, contains};

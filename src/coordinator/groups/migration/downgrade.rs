@@ -8,7 +8,7 @@ use crate::groups::classic::member::{Member as ClassicMember, Protocols};
 use crate::groups::consumer::admission::AdmittedMember;
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::MemberWithId;
-use crate::groups::consumer::{fencing, timers, tombstones};
+use crate::groups::consumer::{fencing, replay, timers};
 use crate::groups::{Client, GroupTurn, Groups, classic, consumer_group};
 use crate::{GroupId, MemberId};
 
@@ -86,7 +86,7 @@ pub(super) fn downgrade(
     for member in &all {
         timers::stop(turn, id, member);
     }
-    tombstones::write(turn, id);
+    replay::write(turn, id);
     shard.consumer.remove(id);
     classic::create_from_downgrade(shard, turn, id, generation, members);
     if must_rebalance {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::records::OffsetCommitValue;
-use super::{bulk_delete, commit_size};
+use super::{delete, growth};
 use crate::GroupId;
 use crate::groups::{
     Call, Client, GroupKind, GroupRecord, GroupReply, GroupTurn, Groups, classic, consumer, streams,
@@ -35,7 +35,7 @@ pub(crate) fn commit(
             .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
+        .and_then(|()| growth::admit(turn, &call.request.group_id, offsets));
     let group = GroupId::new(&call.request.group_id);
     let is_repeated = allowed.is_ok() && changes_nothing(shard, turn, &call.request);
     let topics = call.request.topics.iter().map(|topic| match allowed {
@@ -134,7 +134,7 @@ fn commit_topic(
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let index = PartitionIndex::new(partition.partition_index);
-        bulk_delete::before_commit(shard, turn, group, &topic, index);
+        delete::before_commit(shard, turn, group, &topic, index);
         turn.write(GroupRecord::OffsetCommit {
             group: group.clone(),
             topic,

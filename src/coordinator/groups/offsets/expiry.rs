@@ -6,12 +6,10 @@
 
 use highwater_types::{PartitionIndex, Timestamp, TopicName};
 
-use super::bulk_delete::RECORDS_PER_TURN;
 use super::cleanup::ExpiryRound;
 use super::committed::CommittedOffset;
-use super::delete::{self, tombstone};
-use super::delete_group::delete_group_metadata;
-use super::{mirror, new_partitions, producer_expiry};
+use super::delete::{self, RECORDS_PER_TURN, delete_group_metadata, tombstone};
+use super::{mirror, new_partitions, producer_state};
 use crate::GroupId;
 use crate::groups::classic::{self, OffsetExpiry};
 use crate::groups::{GroupKind, GroupTimer, GroupTurn, Groups, GroupsHard, IdleGroup, with_group};
@@ -33,7 +31,7 @@ pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     new_partitions::start(shard, turn, new_partitions::Evidence::Time);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
-    producer_expiry::schedule(shard, turn);
+    producer_state::schedule(shard, turn);
 }
 
 /// Runs one turn of an expiration round, starting a new round if none is in progress.

@@ -1,5 +1,8 @@
-//! Determines which commits grow the state: those for a new partition, or with much longer
-//! metadata.
+//! Checks the size of an offset commit before any of its records is built, and whether it grows the
+//! state: by a new partition, or by much longer metadata.
+//!
+//! Kafka rejects a commit whose batch exceeds `max.message.bytes`. Here such a commit is split into
+//! several batches, unless it is large because every record repeats a long group id.
 
 use highwater_types::PartitionIndex;
 use highwater_types::error_code::ErrorCode;
@@ -7,6 +10,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::committed::CommittedOffsets;
 use crate::groups::GroupTurn;
+use crate::machine::RECORD_OVERHEAD_BYTES;
 
 /// Non-empty metadata may vary up to this length without counting as growth.
 const SHORT_METADATA_BYTES: usize = 256;
@@ -68,4 +72,37 @@ fn offset_grows(
         0 => metadata.is_some_and(|metadata| !metadata.is_empty()),
         len => metadata.is_some_and(|metadata| metadata.len() > len.max(SHORT_METADATA_BYTES)),
     })
+}
+
+/// A commit for a longer group id must fit into one batch.
+const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
+
+/// The fixed-size fields in the key and value of an offset record.
+const FIXED_BYTES: usize = 52;
+
+/// Checks the commit against the batch size and the memory for lasting state. `offsets` yields the
+/// topic, partition and metadata of each offset.
+pub(super) fn admit<'a>(
+    turn: &GroupTurn<'_>,
+    group: &str,
+    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)> + Clone,
+) -> Result<(), ErrorCode> {
+    check_size(turn, group, offsets.clone())?;
+    admit_lasting(turn, group, offsets)
+}
+
+fn check_size<'a>(
+    turn: &GroupTurn<'_>,
+    group: &str,
+    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,
+) -> Result<(), ErrorCode> {
+    if group.len() <= SPLIT_GROUP_ID_BYTES_MAX {
+        return Ok(());
+    }
+    let sizes = offsets.map(|(topic, _, metadata)| topic.len() + metadata.map_or(0, str::len));
+    let bytes = sizes.map(|own| RECORD_OVERHEAD_BYTES + FIXED_BYTES + group.len() + own).sum();
+    match turn.exceeded_limit(bytes, |limits| limits.message_bytes_max) {
+        Some(_) => Err(ErrorCode::InvalidCommitOffsetSize),
+        None => Ok(()),
+    }
 }

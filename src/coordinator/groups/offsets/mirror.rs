@@ -13,9 +13,9 @@ use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicName};
 
 use super::committed::CommittedOffset;
-use super::delete::tombstone;
+use super::delete::{self, tombstone};
 use super::records::OffsetCommitValue;
-use super::{bulk_delete, commit, commit_size};
+use super::{commit, growth};
 use crate::GroupId;
 use crate::groups::{GroupKind, GroupRecord, GroupTurn, Groups, with_group};
 
@@ -136,7 +136,7 @@ fn copy(
     let sizes = changes.iter().map(|(copied, _)| {
         (copied.topic.as_str(), copied.partition.get(), Some(&*copied.metadata))
     });
-    commit_size::admit(turn, group.as_str(), sizes)?;
+    growth::admit(turn, group.as_str(), sizes)?;
     tombstones.into_iter().for_each(|record| turn.write(record));
     for (copied, stamp) in changes {
         write(shard, turn, group, copied, stamp);
@@ -164,7 +164,7 @@ fn write(
 ) {
     let CopiedOffset { topic, partition, offset, leader_epoch, metadata } = copied.clone();
     let Some(topic_id) = turn.image.topic(topic.as_str()).map(|known| known.id) else { return };
-    bulk_delete::before_commit(shard, turn, group, &topic, partition);
+    delete::before_commit(shard, turn, group, &topic, partition);
     let value = Some(OffsetCommitValue {
         offset,
         leader_epoch,

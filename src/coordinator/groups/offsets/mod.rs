@@ -21,13 +21,10 @@
 //! - A group gets offset 0 in a partition that is newer than its interest in it (`new_partitions`).
 //! - The broker can keep offsets beyond their retention time (`OffsetKeeper`).
 
-mod bulk_delete;
 pub(crate) mod cleanup;
 mod commit;
-mod commit_size;
 pub(crate) mod committed;
 mod delete;
-mod delete_group;
 mod expiry;
 mod fetch;
 mod growth;
@@ -35,26 +32,22 @@ pub(super) mod mirror;
 mod new_partitions;
 mod packing;
 mod pending;
-mod producer_expiry;
 pub(crate) mod producer_state;
 pub(crate) mod records;
 mod rewind;
 #[cfg(test)]
 mod tests;
 mod transactional;
-pub(crate) mod unverified_commit;
 pub(crate) mod verifications;
 
 use super::{GroupTurn, Groups};
-pub(super) use bulk_delete::resume_deletions;
 pub(super) use commit::{commit, commit_error};
-pub(super) use delete::delete;
-pub(super) use delete_group::delete_group;
+pub(super) use delete::{delete, delete_group, resume_deletions};
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
 pub(super) use new_partitions::{start_at_beginning, start_newly_matched};
-pub(super) use producer_expiry::expire_producers;
+pub(super) use producer_state::expire_producers;
 pub use rewind::RecoveredEnds;
 pub(super) use rewind::rewind;
 pub(super) use transactional::{

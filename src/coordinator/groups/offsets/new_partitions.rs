@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use highwater_metadata::{Image, NewPartitions, Topic};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::bulk_delete;
+use super::delete;
 use super::records::OffsetCommitValue;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::interest::Interest;
@@ -188,7 +188,7 @@ fn commit_beginning(
     topic: &Topic,
     partition: PartitionIndex,
 ) {
-    bulk_delete::before_commit(shard, turn, group, &topic.name, partition);
+    delete::before_commit(shard, turn, group, &topic.name, partition);
     let offsets = &turn.hard().offsets;
     let name = topic.name.as_str();
     if offsets.get(group.as_str(), name, partition).is_some()

@@ -18,11 +18,10 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::commit::exceeds_length;
-use super::producer_state::ProducerStatus;
+use super::producer_state::{self, ProducerStatus};
 use super::records::OffsetCommitValue;
-use super::unverified_commit::{UnverifiedCommit, producer_of};
-use super::verifications::Enqueued;
-use super::{bulk_delete, commit_size, producer_expiry};
+use super::verifications::{Enqueued, UnverifiedCommit, producer_of};
+use super::{delete, growth};
 use crate::GroupId;
 use crate::groups::{
     Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupTurn, Groups, MarkerError, classic,
@@ -101,7 +100,7 @@ pub(crate) fn write_marker(
     }
     turn.write_marker(marker);
     shard.producers.record_marker(&marker);
-    producer_expiry::schedule(shard, turn);
+    producer_state::schedule(shard, turn);
     Ok(())
 }
 
@@ -136,7 +135,7 @@ fn commit(
             .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| commit_size::admit(turn, &call.request.group_id, offsets));
+        .and_then(|()| growth::admit(turn, &call.request.group_id, offsets));
     if let Err(error) = allowed {
         return reject(turn, call, token, error);
     }
@@ -144,7 +143,7 @@ fn commit(
     let topics = call.request.topics.iter();
     let topics =
         topics.map(|topic| commit_topic(shard, turn, &call.request, &group, topic)).collect();
-    producer_expiry::schedule(shard, turn);
+    producer_state::schedule(shard, turn);
     let response = TxnOffsetCommitResponse::default().with_topics(topics);
     turn.respond(token, GroupReply::CommitInTransaction(response));
 }
@@ -203,7 +202,7 @@ fn commit_topic(
             topic_id: topic.id,
         };
         let index = PartitionIndex::new(partition.partition_index);
-        bulk_delete::before_commit(shard, turn, group, &topic.name, index);
+        delete::before_commit(shard, turn, group, &topic.name, index);
         let record = GroupRecord::OffsetCommit {
             group: group.clone(),
             topic: topic.name.clone(),

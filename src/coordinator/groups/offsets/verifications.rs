@@ -2,14 +2,25 @@
 //!
 //! This is soft state: waiting commits fail when the shard is unloaded. Effect ids are random, so a
 //! result that arrives after a reload matches nothing.
+//!
+//! The strings of a request are slices of its frame, which keeps the connection's whole read buffer
+//! alive. The connection accounts for that buffer only while it is open, so a waiting request is
+//! copied and counted as state of its shard.
 
 use std::collections::HashMap;
 
-use highwater_types::{ProducerId, TransactionMarker, TransactionVersion, Uuid};
+use highwater_types::{
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion, Uuid,
+};
+use kafka_protocol::messages::TxnOffsetCommitRequest;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::protocol::StrBytes;
 
-use super::unverified_commit::{UnverifiedCommit, producer_of};
 use crate::TransactionalId;
-use crate::groups::VerifyTransaction;
+use crate::groups::{Call, VerifyTransaction};
+use crate::machine::Token;
 
 /// The first TxnOffsetCommit version that adds the partition to the transaction implicitly
 /// (KIP-890).
@@ -113,5 +124,132 @@ impl Verifications {
             self.by_producer.remove(&producer);
         }
         taken
+    }
+}
+
+/// A waiting commit and the token for its response.
+#[derive(Debug)]
+pub(crate) struct UnverifiedCommit {
+    pub(crate) call: Call<TxnOffsetCommitRequest>,
+    pub(crate) token: Token,
+}
+
+impl UnverifiedCommit {
+    /// Copies the request, which releases its frame.
+    pub(crate) fn of(call: Call<TxnOffsetCommitRequest>, token: Token) -> Self {
+        let Call { version, client, request } = call;
+        Self { call: Call { version, client, request: copy(request) }, token }
+    }
+
+    /// The memory used by the copy.
+    pub(crate) fn bytes(&self) -> usize {
+        let request = &self.call.request;
+        let strings = [&request.transactional_id.0, &request.group_id.0, &request.member_id];
+        let strings = strings.into_iter().chain(&request.group_instance_id);
+        let topics = request.topics.iter().map(topic_bytes);
+        size_of::<Self>() + strings.map(|text| text.len()).sum::<usize>() + topics.sum::<usize>()
+    }
+}
+
+/// The producer id and epoch of a commit.
+pub(crate) fn producer_of(request: &TxnOffsetCommitRequest) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
+        id: ProducerId::new(request.producer_id.0),
+        epoch: ProducerEpoch::new(request.producer_epoch),
+    }
+}
+
+fn topic_bytes(topic: &TxnOffsetCommitRequestTopic) -> usize {
+    let metadata = topic.partitions.iter().filter_map(|at| at.committed_metadata.as_ref());
+    let strings = topic.name.len() + metadata.map(|text| text.len()).sum::<usize>();
+    let partitions = topic.partitions.len() * size_of::<TxnOffsetCommitRequestPartition>();
+    size_of::<TxnOffsetCommitRequestTopic>() + partitions + strings
+}
+
+/// Copies the request into owned strings. Unknown tagged fields are dropped.
+fn copy(request: TxnOffsetCommitRequest) -> TxnOffsetCommitRequest {
+    TxnOffsetCommitRequest::default()
+        .with_transactional_id(copy_string(&request.transactional_id).into())
+        .with_group_id(copy_string(&request.group_id).into())
+        .with_producer_id(request.producer_id)
+        .with_producer_epoch(request.producer_epoch)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
+        .with_member_id(copy_string(&request.member_id))
+        .with_group_instance_id(request.group_instance_id.as_ref().map(copy_string))
+        .with_topics(request.topics.iter().map(copy_topic).collect())
+}
+
+fn copy_topic(topic: &TxnOffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopic {
+    let partitions = topic.partitions.iter().map(|at| {
+        TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(at.partition_index)
+            .with_committed_offset(at.committed_offset)
+            .with_committed_leader_epoch(at.committed_leader_epoch)
+            .with_committed_metadata(at.committed_metadata.as_ref().map(copy_string))
+    });
+    TxnOffsetCommitRequestTopic::default()
+        .with_name(copy_string(&topic.name).into())
+        .with_partitions(partitions.collect())
+}
+
+fn copy_string(text: &StrBytes) -> StrBytes {
+    StrBytes::from_string(text.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use kafka_protocol::protocol::{Decodable, Encodable};
+
+    use super::*;
+    use crate::groups::Client;
+
+    fn text(text: &str) -> StrBytes {
+        StrBytes::from_string(text.to_owned())
+    }
+
+    /// A request with every field set, decoded from a frame.
+    fn in_frame() -> (TxnOffsetCommitRequest, Bytes) {
+        let partition = TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(3)
+            .with_committed_offset(4)
+            .with_committed_leader_epoch(5)
+            .with_committed_metadata(Some(text("metadata")));
+        let topic = TxnOffsetCommitRequestTopic::default()
+            .with_name(text("topic").into())
+            .with_partitions(vec![partition.clone(), partition.with_committed_metadata(None)]);
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(text("id").into())
+            .with_group_id(text("group").into())
+            .with_producer_id(1.into())
+            .with_producer_epoch(2)
+            .with_generation_id_or_member_epoch(6)
+            .with_member_id(text("member"))
+            .with_group_instance_id(Some(text("instance")))
+            .with_topics(vec![topic]);
+        let mut frame = Vec::new();
+        request.encode(&mut frame, 5).expect("version 5 has every field");
+        let frame = Bytes::from(frame);
+        let request = TxnOffsetCommitRequest::decode(&mut frame.clone(), 5).expect("just encoded");
+        (request, frame)
+    }
+
+    #[test]
+    fn copy_equals_the_request_and_releases_its_frame() {
+        let (request, frame) = in_frame();
+        let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
+        let call = Call { version: 5, client, request: request.clone() };
+        let waiting = UnverifiedCommit::of(call, Token(1));
+        assert_eq!(waiting.call.request, request);
+        drop(request);
+        assert!(frame.is_unique(), "the copy must not reference the frame");
+        let strings = "id".len() + "group".len() + "member".len() + "instance".len();
+        let topic = "topic".len() + "metadata".len();
+        let structures = size_of::<UnverifiedCommit>()
+            + size_of::<TxnOffsetCommitRequestTopic>()
+            + 2 * size_of::<TxnOffsetCommitRequestPartition>();
+        assert_eq!(waiting.bytes(), strings + topic + structures);
     }
 }

@@ -15,15 +15,15 @@ use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 
 use self::part::{Part, ShardPart};
+use super::admission::reply_for_other_type;
 pub use super::offsets::RecoveredEnds;
 pub use super::offsets::mirror::{CopiedOffset, MirrorCommand};
-use super::other_type::reply_for_other_type;
 use super::share::records::ShareGroupRecord;
 use super::share::{
     ShareAdministration, ShareGroupCommand, ShareGroupReply, ShareGroups, ShareGroupsHard,
     StateChanges,
 };
-use super::streams::hard_state::StreamsGroupsHard;
+use super::streams::group::StreamsGroupsHard;
 use super::streams::records::StreamsGroupRecord;
 use super::streams::{StreamsCommand, StreamsGroups, StreamsReply};
 use super::{

@@ -11,7 +11,7 @@ use uuid::Uuid as WireUuid;
 use super::commands::ShareGroupError;
 use super::group::ShareGroup;
 use super::records::ShareMemberValue;
-use super::{ShareTurn, assignor};
+use super::{ShareTurn, assignment};
 use crate::groups::check_response_size;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::{GroupId, MemberId};
@@ -35,7 +35,7 @@ pub(super) fn describe(turn: &ShareTurn<'_>, id: &GroupId) -> DescribedGroup {
         .with_group_state(StrBytes::from_static_str(group.state()))
         .with_group_epoch(group.metadata.epoch)
         .with_assignment_epoch(group.target_epoch.assignment_epoch)
-        .with_assignor_name(StrBytes::from_static_str(assignor::NAME))
+        .with_assignor_name(StrBytes::from_static_str(assignment::NAME))
         .with_members(members.collect())
 }
 

@@ -11,13 +11,11 @@
 //! types, and keeps their ids apart.
 
 mod assignment;
-mod assignor;
 mod commands;
 mod describe;
 mod group;
 mod heartbeat;
 mod operations;
-mod partition_runs;
 pub(crate) mod records;
 mod state_partitions;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use highwater_metadata::Image;
 use highwater_types::wire::Wire;
 
 use super::activity::Activity;
-use super::error::HeartbeatError;
+use super::admission::HeartbeatError;
 use super::group::{Member, StreamsGroup};
 use super::messages::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, InternalTopic,

@@ -11,16 +11,16 @@ use highwater_config::streams::StreamsSettings;
 use highwater_types::wire::Wire;
 
 use super::activity::{Activity, Resolved};
+use super::admission::{self, HeartbeatError};
 use super::assignor::{self, MemberSpec};
-use super::error::HeartbeatError;
 use super::group::{Member, MemberState, StreamsGroup};
 use super::messages::{HeartbeatRequest, Property, Topology};
 use super::records::{NO_TOPOLOGY_EPOCH, StreamsEntry, StreamsEpochValue};
 use super::response::{self, Delay, Outcome};
 use super::tasks::{Role, Tasks};
 use super::{
-    HeartbeatReply, StreamsGroups, StreamsTimer, StreamsTurn, admission, membership,
-    reconciliation, topology, write,
+    HeartbeatReply, StreamsGroups, StreamsTimer, StreamsTurn, membership, reconciliation, topology,
+    write,
 };
 use crate::groups::Call;
 use crate::groups::consumer::member::JOIN_EPOCH;

@@ -3,12 +3,12 @@
 use highwater_types::Timestamp;
 
 use super::activity::Activity;
-use super::error::HeartbeatError;
+use super::admission::{self, HeartbeatError};
 use super::group::Assignment;
 use super::messages::{HeartbeatRequest, HeartbeatResponse};
 use super::records::{StreamsEntry, StreamsEpochValue, StreamsMemberValue};
 use super::tasks::Tasks;
-use super::{StreamsGroups, StreamsTimer, StreamsTurn, admission, write};
+use super::{StreamsGroups, StreamsTimer, StreamsTurn, write};
 use crate::groups::Call;
 use crate::groups::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::groups::consumer::records::TargetAssignmentValue;

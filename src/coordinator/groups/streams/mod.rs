@@ -15,9 +15,7 @@ mod assignor;
 mod commit;
 mod describe;
 mod endpoints;
-mod error;
 pub(crate) mod group;
-pub(crate) mod hard_state;
 mod heartbeat;
 mod membership;
 pub mod messages;
@@ -39,16 +37,15 @@ use highwater_observe::{Counter, info};
 use highwater_types::wire::Wire;
 
 use self::activity::Activity;
-use self::group::{GroupState, MemberState, StreamsGroup};
-use self::hard_state::StreamsGroupsHard;
+use self::group::{GroupState, MemberState, StreamsGroup, StreamsGroupsHard};
 use self::messages::{DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic};
 use self::records::{StreamsEntry, StreamsGroupRecord};
 use super::Call;
 use super::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 use crate::{Footprint, GroupId, MemberId};
+pub(crate) use admission::HeartbeatError;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
-pub(crate) use error::HeartbeatError;
 pub use response::EARLY_HEARTBEAT_MS;
 pub use topology::InvalidTopology;
 

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use super::*;
 use crate::Footprint;
 use crate::groups::GroupKind;
-use crate::groups::classic::restore::restore_group;
+use crate::groups::classic::records::restore_group;
 use crate::groups::classic::{self, OffsetExpiry};
 
 fn commit_request(member: &Consumer) -> OffsetCommitRequest {

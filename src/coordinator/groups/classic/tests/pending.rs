@@ -1,7 +1,7 @@
 //! Pending members, which have a member id but have not joined with it.
 
 use super::*;
-use crate::groups::classic::pending::PENDING_MAX;
+use crate::groups::classic::member::PENDING_MAX;
 
 #[test]
 fn oldest_pending_member_is_evicted_at_the_limit() {

@@ -3,11 +3,11 @@
 use MemberState::{Stable, Unknown, UnreleasedPartitions, UnrevokedPartitions};
 use highwater_types::{TopicId, Uuid};
 
-use crate::groups::consumer::current_assignment::{ReconcileContext, next_assignment};
 use crate::groups::consumer::member::{CurrentAssignment, Member, MemberState};
 use crate::groups::consumer::partitions::{
     AssignedPartition, AssignedPartitions, PartitionOwners, TopicIdPartition,
 };
+use crate::groups::consumer::reconciliation::{ReconcileContext, next_assignment};
 
 const TOPIC: TopicId = Uuid::from_bytes([1; 16]);
 const OTHER: TopicId = Uuid::from_bytes([2; 16]);

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::groups::share::assignor::assign;
+use crate::groups::share::assignment::assign;
 
 fn partitions(indexes: impl IntoIterator<Item = i32>) -> Vec<TopicIdPartition> {
     indexes.into_iter().map(|index| TopicIdPartition::new(TopicId::ZERO, index)).collect()
