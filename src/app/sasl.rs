@@ -73,14 +73,14 @@ impl Prepared {
     pub(super) fn install(self, broker: &Broker) -> Result<(), StartError> {
         let users = self.initial_users.len();
         // Another broker of a cluster may have created them since, and a user changed a password.
-        if let Some(_changes) = (users > 0).then(|| broker.metadata.lock_changes(&broker.changes))
+        if let Some(_changes) = (users > 0).then(|| broker.admin().lock_changes())
             && broker.metadata.image().scram_records().next().is_none()
         {
             create_users(&broker.metadata, &self.initial_users)?;
             info!(users, "created the SCRAM credentials of {INITIAL_USERS}");
         }
         if !self.users.is_empty() {
-            let _changes = broker.metadata.lock_changes(&broker.changes);
+            let _changes = broker.admin().lock_changes();
             create_users(&broker.metadata, &self.users)?;
             info!(credentials = self.users.len(), "stored the SCRAM credentials of {USERS}");
         }

@@ -6,9 +6,14 @@ use std::time::Duration;
 
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 
+use crate::admin::Admin;
 use crate::{BoxFuture, Broker, OpenTransactions};
 
 impl Broker {
+    pub fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
     /// Waits until the tiering threads have done the work that is queued. Blocks.
     pub fn wait_for_tiering(&self) {
         self.background.wait_for_tiering();

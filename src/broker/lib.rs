@@ -75,7 +75,7 @@ mod step;
 mod sync;
 pub mod telemetry;
 #[cfg(test)]
-mod test_broker;
+mod tests;
 mod traffic;
 
 use std::sync::{Arc, OnceLock};
@@ -91,10 +91,11 @@ use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use self::admin::Admin;
 pub use self::admin::{DirectoryUsage, MoveRequestError, PartitionUsage, cluster, configs, topics};
 use self::background::Background;
 pub use self::background::moves::{Move, Moves};
-pub use self::clustering::Joining;
+use self::background::schedules::Schedules;
 pub use self::controls::SealedLog;
 use self::coordinators::Coordinators;
 pub use self::coordinators::{Coordinated, GroupScrape, ShareGroupLag, SharePartitionLag};
@@ -123,7 +124,7 @@ pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 pub use self::lifecycle::displaced_logs;
-pub use self::lifecycle::{CloseError, OpenBroker};
+pub use self::lifecycle::{CloseError, Joining, OpenBroker};
 pub use self::log_dir::{FailedDirectory, LogStartCorrection};
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
 pub use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
@@ -161,9 +162,6 @@ pub struct Broker {
     pub metrics: Arc<Metrics>,
     /// The state reported by health probes.
     pub health: Arc<Health>,
-    /// Serializes changes to topics and configs, so that the metadata cannot change between
-    /// validating a request and writing it. Locked on blocking threads only.
-    pub changes: Mutex<()>,
     /// Limits the admin requests on the blocking pool. A request that waits for a permit occupies
     /// no thread.
     pub admin_turns: Arc<Semaphore>,
@@ -177,6 +175,8 @@ pub struct Broker {
     pub tls: Arc<TlsListeners>,
     /// Set before the listeners accept connections.
     pub sasl: OnceLock<SaslListeners>,
+    admin: Arc<Admin>,
+    schedules: Arc<Schedules>,
     router: Arc<router::Router>,
     quotas: Arc<quotas::Quotas>,
     telemetry: telemetry::Telemetry,
@@ -194,9 +194,8 @@ pub struct Broker {
     pub background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
     persistence: Arc<dyn persistence::Persistence>,
-    /// Ends the incarnation of a broker that is dropped without being closed.
-    wal: OnceLock<clustering::StopOnDrop>,
-    outgoing: OnceLock<Arc<clustering::Outgoing>>,
+    /// Set in a cluster.
+    member: OnceLock<Arc<clustering::Member>>,
     /// Set when the gateway starts.
     gateway_metrics: OnceLock<Arc<GatewayMetrics>>,
     /// Set before the listeners accept connections, if there is a mirror.
@@ -205,8 +204,8 @@ pub struct Broker {
 
 highwater_env::thread_safe! { Broker {
     env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
-    changes, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
+    admin, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
     telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, wal, outgoing, gateway_metrics, activity, mirror,
+    background, sync_threads, persistence, member, schedules, gateway_metrics, activity, mirror,
     revocations,
 }}

@@ -1,13 +1,14 @@
 //! How the broker reaches its mirror, which is in a crate above: the commands `highwater mirror`,
 //! and the rules that the mirror's configuration sets for clients.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use highwater_observe::MirrorMetrics;
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex};
 use tokio::sync::{mpsc, oneshot};
+
+use crate::admin::MirrorRules;
 
 #[derive(Debug)]
 pub struct MirrorLink {
@@ -18,17 +19,6 @@ pub struct MirrorLink {
 
 /// A command, and where its response goes. It is cancelled when that is closed.
 pub type MirrorCall = (MirrorRequest, oneshot::Sender<MirrorResponse>);
-
-pub trait MirrorRules: Debug + Send + Sync {
-    /// True if a topic with this name would be mirrored, should the source have one.
-    fn reserves_topic(&self, name: &str) -> bool;
-
-    /// True while a deleted ACL of the source would be copied again.
-    fn copies_acls(&self) -> bool;
-
-    /// True for a topic config in `topic.properties.exclude`.
-    fn excludes_config(&self, name: &str) -> bool;
-}
 
 wire_structs! {
     /// The body of Highwater's own request Mirror.

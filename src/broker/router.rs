@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::io;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::join_all;
 use highwater_env::Clock;
@@ -18,7 +18,6 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 use tokio::sync::watch;
 
-use crate::Broker;
 use crate::peers::{PeerError, PeerRequest, PeerStream, Peers, Routes};
 use crate::step::BoxFuture;
 
@@ -30,7 +29,7 @@ pub(crate) struct Router {
     clock: Arc<dyn Clock>,
     metadata_changes: watch::Receiver<()>,
     /// Set once this broker serves requests.
-    handlers: OnceLock<(Weak<Broker>, Arc<Routes>)>,
+    routes: OnceLock<Arc<Routes>>,
     peers: Option<Arc<Peers>>,
 }
 
@@ -71,16 +70,15 @@ impl Router {
         let (changed, metadata_changes) = watch::channel(());
         metadata.subscribe(Box::new(move |_, _| changed.send_replace(())));
         let clock = Arc::clone(peers.as_ref().map_or(clock, |peers| peers.clock()));
-        let handlers = OnceLock::new();
-        Arc::new(Self { node_id, metadata, clock, metadata_changes, handlers, peers })
+        let routes = OnceLock::new();
+        Arc::new(Self { node_id, metadata, clock, metadata_changes, routes, peers })
     }
 
     /// Starts serving requests, including this broker's own. Must be called inside the async
     /// runtime.
-    pub(crate) fn start(&self, broker: &Arc<Broker>, routes: Routes) -> io::Result<()> {
-        let (broker, routes) =
-            self.handlers.get_or_init(|| (Arc::downgrade(broker), Arc::new(routes)));
-        self.peers.iter().try_for_each(|peers| peers.start(broker.clone(), Arc::clone(routes)))
+    pub(crate) fn start(&self, routes: Routes) -> io::Result<()> {
+        let routes = self.routes.get_or_init(|| Arc::new(routes));
+        self.peers.iter().try_for_each(|peers| peers.start(Arc::clone(routes)))
     }
 
     /// For waits between requests.
@@ -203,8 +201,7 @@ impl Router {
         &self,
         request: R,
     ) -> Option<BoxFuture<Result<R::Response, PeerError>>> {
-        let (broker, routes) = self.handlers.get()?;
-        let step = routes.handler::<R>()(&broker.upgrade()?, self.node_id, request);
+        let step = self.routes.get()?.handler::<R>()(self.node_id, request)?;
         Some(Box::pin(async move { Ok(step.finish().await) }))
     }
 }

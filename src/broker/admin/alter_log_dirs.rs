@@ -36,7 +36,7 @@ pub enum MoveRequestError {
     Failed(String),
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Returns the AlterReplicaLogDirs error for a topic whose name is invalid.
     pub(crate) fn invalid_topic_move_error(
         &self,

@@ -59,9 +59,9 @@ pub struct Endpoint<'a> {
     pub port: u16,
 }
 
-impl<'a> Admin<'a> {
+impl Admin {
     /// Returns the advertised address for clients that connected to this listener.
-    pub(crate) fn endpoint(&self, listener: usize) -> Endpoint<'a> {
+    pub(crate) fn endpoint(&self, listener: usize) -> Endpoint<'_> {
         let listener = &self.settings.listeners[listener];
         let port = match listener.advertised_port {
             0 => listener.port,

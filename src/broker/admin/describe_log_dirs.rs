@@ -39,7 +39,7 @@ pub struct PartitionUsage {
     pub is_future: bool,
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Returns the disk usage of every log directory. Blocks.
     pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
         self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()

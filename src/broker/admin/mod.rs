@@ -11,7 +11,8 @@ pub mod configs;
 mod describe_log_dirs;
 pub mod topics;
 
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::sync::{Arc, OnceLock};
 
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
@@ -21,25 +22,37 @@ use parking_lot::Mutex;
 
 pub use self::alter_log_dirs::MoveRequestError;
 pub use self::describe_log_dirs::{DirectoryUsage, PartitionUsage};
-use super::Broker;
 use super::background::Background;
 use super::background::moves::Moves;
-use super::mirror_link::MirrorRules;
+use super::context::Context;
 use super::registry::PartitionRegistry;
 
-/// Runs admin operations. It borrows from the broker, because its only state is the public
-/// [`Broker::changes`] lock and all of its operations are synchronous.
+/// Runs admin operations. All of them are synchronous.
 #[derive(Debug)]
-pub struct Admin<'a> {
-    env: &'a Env,
-    settings: &'a Arc<BrokerSettings>,
-    metadata: &'a MetadataStore,
-    partitions: &'a Arc<PartitionRegistry>,
-    background: &'a Background,
-    moves: &'a Arc<Moves>,
-    changes: &'a Mutex<()>,
-    tls: &'a TlsListeners,
-    mirror: Option<&'a dyn MirrorRules>,
+pub struct Admin {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    background: Arc<Background>,
+    moves: Arc<Moves>,
+    /// Serializes this broker's changes to the metadata. Locked on blocking threads only.
+    pub(crate) changes: Mutex<()>,
+    tls: Arc<TlsListeners>,
+    /// Set before the listeners accept connections, if there is a mirror.
+    pub(crate) mirror: OnceLock<Arc<dyn MirrorRules>>,
+}
+
+/// The rules that a mirror's configuration sets for clients.
+pub trait MirrorRules: Debug + Send + Sync {
+    /// True if a topic with this name would be mirrored, should the source have one.
+    fn reserves_topic(&self, name: &str) -> bool;
+
+    /// True while a deleted ACL of the source would be copied again.
+    fn copies_acls(&self) -> bool;
+
+    /// True for a topic config in `topic.properties.exclude`.
+    fn excludes_config(&self, name: &str) -> bool;
 }
 
 /// Whether a request is applied or only validated.
@@ -50,24 +63,28 @@ pub enum Mode {
     ValidateOnly,
 }
 
-impl<'a> Admin<'a> {
-    /// See [`Broker::lock_changes`].
-    fn lock_changes(&self) -> ChangeLock<'a> {
-        self.metadata.lock_changes(self.changes)
-    }
-}
-
-impl Broker {
-    pub fn admin(&self) -> Admin<'_> {
-        let Self { env, settings, metadata, partitions, background, moves, changes, tls, .. } =
-            self;
-        let mirror = self.mirror.get().map(|link| link.rules.as_ref());
-        Admin { env, settings, metadata, partitions, background, moves, changes, tls, mirror }
+impl Admin {
+    pub(crate) fn new(
+        context: &Context,
+        background: &Arc<Background>,
+        tls: &Arc<TlsListeners>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env: context.env.clone(),
+            settings: Arc::clone(&context.settings),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            background: Arc::clone(background),
+            moves: Arc::clone(background.moves()),
+            changes: Mutex::new(()),
+            tls: Arc::clone(tls),
+            mirror: OnceLock::new(),
+        })
     }
 
     /// Keeps the metadata from changing between the validation of a request and its write, also on
     /// the other brokers of a cluster. Blocks.
-    pub(crate) fn lock_changes(&self) -> ChangeLock<'_> {
+    pub fn lock_changes(&self) -> ChangeLock<'_> {
         self.metadata.lock_changes(&self.changes)
     }
 }

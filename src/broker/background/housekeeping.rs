@@ -68,7 +68,7 @@ impl Background {
     }
 
     pub(crate) fn run_expiration(&self) {
-        self.schedules.catch_up(FIRING_TIMEOUT);
+        Arc::clone(&self.schedules).catch_up(FIRING_TIMEOUT);
         self.run_due_jobs();
         let _running = self.running_jobs.lock();
         self.apply_retention();
@@ -96,8 +96,8 @@ impl Background {
             {
                 self.scheduler.schedule(RECOVERY_WAIT_MS, job);
             }
-            Job::StartFiring(partition) => self.schedules.start_partition(&partition),
-            Job::ReviewHold(partition) => self.schedules.review_hold(partition),
+            Job::StartFiring(partition) => Arc::clone(&self.schedules).start_partition(&partition),
+            Job::ReviewHold(partition) => Arc::clone(&self.schedules).review_hold(partition),
             Job::Sync(partition) => if_alive(&partition, |partition| partition.queue_sync()),
             Job::Checkpoint(directory) => {
                 if_alive(&directory, |directory| self.checkpoint(&directory))

@@ -9,7 +9,6 @@
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
-//! - `schedules` fires the records of schedule topics.
 //! - `tiering` moves segments to the object store.
 
 mod cleaner;
@@ -23,10 +22,12 @@ pub(super) mod schedules;
 mod space;
 pub(super) mod tiering;
 
+use std::fmt::Debug;
 use std::io;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, Shutdown};
@@ -37,7 +38,6 @@ use parking_lot::{Mutex, RwLock};
 use self::cleaner::{Cleaner, CleanerShared};
 use self::memory::MemoryWatch;
 use self::moves::{MoverShared, Moves};
-use self::schedules::Schedules;
 use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
@@ -45,6 +45,27 @@ use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
+
+/// The schedulers of the schedule topics, which follow the metadata and the events of partitions.
+pub(crate) trait Schedulers: Debug + Send + Sync {
+    /// Starts those of all schedule topics.
+    fn start_all(self: Arc<Self>);
+
+    /// Starts those of the schedule topics among `topics`.
+    fn start_topics(self: Arc<Self>, topics: &[Arc<Topic>]);
+
+    /// Starts the scheduler of an open partition, or wakes it.
+    fn start_partition(self: Arc<Self>, partition: &Weak<Partition>);
+
+    /// Ends the unclaimed hold of `partition` as soon as that is safe.
+    fn review_hold(self: Arc<Self>, partition: Weak<Partition>);
+
+    /// Waits until everything that is due has been fired, for at most `timeout`. Blocks.
+    fn catch_up(self: Arc<Self>, timeout: Duration);
+
+    /// Waits for the work in progress. Shutdown must have been requested. Blocks.
+    fn close(&self);
+}
 
 /// Owns the housekeeping task, the cleaner and the moves between log directories.
 #[derive(Debug)]
@@ -60,7 +81,7 @@ pub struct Background {
     pub(super) cleaner: Cleaner,
     memory_watch: MemoryWatch,
     moves: Arc<Moves>,
-    schedules: Arc<Schedules>,
+    schedules: Arc<dyn Schedulers>,
     /// `None` without an object store.
     tiering: Option<TieringThreads>,
     /// See [`Self::join_at_close`].
@@ -77,7 +98,11 @@ pub struct Background {
 
 impl Background {
     /// Creates the component and starts the cleaner threads.
-    pub(super) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> io::Result<Arc<Self>> {
+    pub(super) fn new(
+        context: &Context,
+        sync_threads: &Arc<SyncThreads>,
+        schedules: Arc<dyn Schedulers>,
+    ) -> io::Result<Arc<Self>> {
         let cleaner = Cleaner::start(CleanerShared::new(context, sync_threads))?;
         let shared = MoverShared {
             env: context.env.clone(),
@@ -112,7 +137,7 @@ impl Background {
             cleaner,
             memory_watch: MemoryWatch::new(context),
             moves,
-            schedules: Schedules::new(context),
+            schedules,
             tiering,
             store_threads: Mutex::default(),
             expiry_generation: AtomicU64::new(0),
@@ -130,7 +155,7 @@ impl Background {
         }
         self.watch_producer_memory();
         self.memory_watch.start();
-        self.schedules.start_all();
+        Arc::clone(&self.schedules).start_all();
         self.start_housekeeping();
         self.start_journal_checkpoints();
     }
@@ -146,11 +171,6 @@ impl Background {
     /// Takes threads that may be waiting for the object store, so they end only once it is closed.
     pub(super) fn join_at_close(&self, threads: Vec<JoinHandle<()>>) {
         self.store_threads.lock().extend(threads);
-    }
-
-    /// Blocks.
-    pub(super) fn stop_schedules(&self) {
-        self.schedules.close();
     }
 
     /// Applies a change of the metadata that another broker has made. Blocks.
@@ -212,7 +232,7 @@ impl Background {
             self.schedule_expiry();
         }
         self.partitions.apply_image();
-        self.schedules.start_all();
+        Arc::clone(&self.schedules).start_all();
         self.moves.cancel_deleted();
         self.tiering.iter().for_each(|tiering| tiering.add(Task::OpenLogs));
         let threads = self.partitions.cleaner_settings().threads;
@@ -225,7 +245,7 @@ impl Background {
     /// not depend on the number of other topics. Blocks.
     pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
         self.partitions.apply_topics(topics);
-        self.schedules.start_topics(topics);
+        Arc::clone(&self.schedules).start_topics(topics);
         self.moves.cancel_deleted();
         let (Some(tiering), image) = (&self.tiering, self.metadata.image()) else { return };
         tiering.add(Task::OpenLogs);

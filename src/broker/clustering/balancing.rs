@@ -15,9 +15,9 @@ use highwater_storage::remote::wal::LogId;
 use highwater_types::LeaderEpoch;
 use highwater_types::wire::wire_structs;
 
+use super::Member;
 use super::messages::LedPartition;
-use super::wal::Wal;
-use crate::Broker;
+use crate::context::Context;
 use crate::peers::{PeerRequest, Routes};
 use crate::router::PartitionRef;
 use crate::step::{Step, off_thread};
@@ -44,9 +44,9 @@ struct Sample {
     totals: HashMap<(LogId, LeaderEpoch), u64>,
 }
 
-pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add(|broker, _, ReportTraffic {}| {
-        let partitions = Arc::clone(&broker.partitions);
+pub(super) fn add_routes(routes: &mut Routes, member: &Arc<Member>) {
+    routes.add(member, |member, _, ReportTraffic {}| {
+        let partitions = Arc::clone(&member.context.partitions);
         Step::later(off_thread(move || {
             let logs = partitions.open_partitions().into_iter().map(|log| {
                 let partition = PartitionRef { topic_id: log.topic().id, index: log.index() };
@@ -61,10 +61,11 @@ pub(super) fn add_routes(routes: &mut Routes) {
     });
 }
 
-pub(super) fn start(broker: &Arc<Broker>, wal: &Wal) {
-    let Some(interval) = broker.settings.rebalance_interval() else { return };
+pub(super) fn start(member: &Arc<Member>) {
+    let wal = member.wal();
+    let Some(interval) = member.context.settings.rebalance_interval() else { return };
     let ended = wal.incarnation.ended().clone();
-    let balancing = run(Arc::downgrade(broker), Arc::clone(wal.incarnation.clock()), interval);
+    let balancing = run(Arc::downgrade(member), Arc::clone(wal.incarnation.clock()), interval);
     // Detached: it ends with the incarnation.
     drop(env::spawn(async move {
         tokio::select! {
@@ -74,29 +75,29 @@ pub(super) fn start(broker: &Arc<Broker>, wal: &Wal) {
     }));
 }
 
-async fn run(broker: Weak<Broker>, clock: Arc<dyn env::Clock>, interval: Duration) {
+async fn run(member: Weak<Member>, clock: Arc<dyn env::Clock>, interval: Duration) {
     let mut previous: Option<Sample> = None;
     loop {
         clock.sleep(interval).await;
-        let Some(broker) = broker.upgrade() else { return };
-        if !broker.partitions.is_controller() {
+        let Some(member) = member.upgrade() else { return };
+        if !member.context.partitions.is_controller() {
             continue;
         }
-        let current = sample(&broker).await;
+        let current = sample(&member.context).await;
         if let (Some(previous), Some(current)) = (&previous, &current) {
             let traffic = current.traffic_since(previous);
-            off_thread(move || reassign(&broker, &traffic)).await;
+            off_thread(move || reassign(&member.context, &traffic)).await;
         }
         previous = current;
     }
 }
 
 /// Returns `None` if a broker does not respond. It would look idle, and get more partitions.
-async fn sample(broker: &Broker) -> Option<Sample> {
-    let live = LiveBrokers::of(&broker.metadata.image());
-    let request = |id| (id, broker.router.call(id, ReportTraffic {}));
+async fn sample(context: &Context) -> Option<Sample> {
+    let live = LiveBrokers::of(&context.metadata.image());
+    let request = |id| (id, context.router.call(id, ReportTraffic {}));
     let calls = Vec::from_iter(live.iter().map(|live| request(live.broker_id)));
-    let time = broker.router.clock().monotonic();
+    let time = context.router.clock().monotonic();
     let mut totals = HashMap::new();
     for (node, call) in calls {
         let warn = |error: &_| warn!(%node, %error, "not balancing by load: a broker has not reported its traffic");
@@ -108,13 +109,13 @@ async fn sample(broker: &Broker) -> Option<Sample> {
 }
 
 /// Blocks.
-fn reassign(broker: &Broker, traffic: &Traffic) {
+fn reassign(context: &Context, traffic: &Traffic) {
     // The lock of the metadata is taken only if there is something to do.
-    if rebalance::by_load(&broker.metadata.image(), traffic).is_empty() {
+    if rebalance::by_load(&context.metadata.image(), traffic).is_empty() {
         return;
     }
     let mut partitions = 0;
-    let result = broker.metadata.change_leaders(|image| {
+    let result = context.metadata.change_leaders(|image| {
         let records = rebalance::by_load(image, traffic);
         partitions = records.len();
         records

@@ -24,7 +24,6 @@ use tokio::sync::Semaphore;
 use super::messages::{CancelHandOver, HandOver, HandedOver, LedPartition, ROUND_PARTITIONS_MAX};
 use super::summary::write_logs;
 use super::wal::Wal;
-use crate::Broker;
 use crate::background::tiering::{Task, TaskQueue};
 use crate::context::Context;
 use crate::partition::Partition;
@@ -77,17 +76,14 @@ pub(super) struct Ended {
     pub(super) expired: Vec<ClosedPartition>,
 }
 
-pub(super) fn add_routes(routes: &mut Routes) {
-    fn outgoing(broker: &Broker) -> Arc<Outgoing> {
-        Arc::clone(broker.outgoing.get().expect("a broker joins before it serves requests"))
-    }
-    routes.add(|broker, sender, request: HandOver| {
-        let outgoing = outgoing(broker);
+pub(super) fn add_routes(routes: &mut Routes, outgoing: &Arc<Outgoing>) {
+    routes.add(outgoing, |outgoing, sender, request: HandOver| {
+        let outgoing = Arc::clone(outgoing);
         Step::later(off_thread(move || outgoing.hand_over(sender, &request)))
     });
     // This is serial, so that it cannot cancel the sender's next request.
-    routes.add(|broker, _, request: CancelHandOver| {
-        let outgoing = outgoing(broker);
+    routes.add(outgoing, |outgoing, _, request: CancelHandOver| {
+        let outgoing = Arc::clone(outgoing);
         let cancelled = off_thread(move || outgoing.cancel(request.wal.into()));
         Step::serial(async move { Step::Now(cancelled.await) })
     });

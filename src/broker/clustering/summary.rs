@@ -2,31 +2,17 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_metadata::MetadataStore;
 use highwater_storage::remote::is_store_error;
 use highwater_storage::remote::wal::Section;
 
-use super::wal::StopOnDrop;
-use crate::Broker;
 use crate::partition::Partition;
 
-pub(super) type Write<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
-
-impl Broker {
-    /// Makes the compactions so far survive a crash. In a cluster, only a summary lists their
-    /// segments. Blocks.
-    pub fn persist_compactions(&self, limit: Duration) -> io::Result<()> {
-        match self.wal.get().is_none_or(|StopOnDrop(wal)| wal.queue.summarize_now(limit)) {
-            true => Ok(()),
-            false => Err(io::Error::other("no summary of the write-ahead log was committed")),
-        }
-    }
-}
+pub(crate) type Write<'a> = &'a mut dyn FnMut(&Section<'_>) -> io::Result<()>;
 
 /// Blocks.
-pub(super) fn write_logs(
+pub(crate) fn write_logs(
     partitions: impl IntoIterator<Item = Arc<Partition>>,
     metadata: &MetadataStore,
     write: Write<'_>,

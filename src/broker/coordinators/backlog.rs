@@ -107,7 +107,7 @@ impl Coordinators {
         })
     }
 
-    pub(crate) fn serve_backlogs(
+    pub(super) fn serve_backlogs(
         self: &Arc<Self>,
         request: ReadBacklogs,
     ) -> Step<Vec<Option<Backlog>>> {

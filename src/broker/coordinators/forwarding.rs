@@ -231,7 +231,7 @@ impl Coordinators {
 
 /// The receiving side.
 impl Coordinators {
-    pub(crate) fn serve_shard_call(self: &Arc<Self>, request: CallShard) -> Step<CalledShard> {
+    pub(super) fn serve_shard_call(self: &Arc<Self>, request: CallShard) -> Step<CalledShard> {
         let this = Arc::clone(self);
         let result = match request.subject {
             GROUP_COMMAND => this.start_command::<GroupShard>(request),

@@ -37,7 +37,6 @@ mod streams_groups;
 mod tenure;
 mod transactions;
 
-use std::fmt::Debug;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
@@ -69,18 +68,13 @@ pub use self::transactions::{
     DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };
 use self::transactions::{Gate, MarkerWriter};
+use super::admin::Admin;
 use super::admin::configs::BrokerConfigs;
-use super::admin::topics::CreateTopicError;
 use super::context::Context;
+use super::peers::Routes;
 use super::persistence::Persistence;
 use super::registry::PartitionRegistry;
 use super::router::Router;
-
-/// Creates the internal topic of a coordinator on first use.
-pub(super) trait InternalTopicCreator: Debug + Send + Sync {
-    /// Succeeds if the topic already exists. Blocks.
-    fn create(&self, name: &'static str) -> Result<(), CreateTopicError>;
-}
 
 /// Owns the group coordinator, the transaction coordinator and the producer id allocator.
 #[derive(Debug)]
@@ -90,7 +84,8 @@ pub struct Coordinators {
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
     shutdown: Shutdown,
-    topic_creator: Box<dyn InternalTopicCreator>,
+    /// Creates the internal topics on first use, as long as the broker exists.
+    admin: Weak<Admin>,
     groups: Arc<Coordinator<GroupShard>>,
     has_stopped_groups: AtomicBool,
     pub(crate) idle_connections: IdleConnections,
@@ -108,7 +103,7 @@ pub struct Coordinators {
 }
 
 highwater_env::thread_safe! { Coordinators {
-    env, settings, metadata, partitions, shutdown, topic_creator, groups, streams_rebalances,
+    env, settings, metadata, partitions, shutdown, admin, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
     latest_inits, router, persistence, offset_rewind, has_stopped_groups, idle_connections,
 }}
@@ -118,7 +113,7 @@ impl Coordinators {
     pub(super) fn new(
         context: &Context,
         memory: &Arc<StateMemory>,
-        topic_creator: Box<dyn InternalTopicCreator>,
+        admin: &Arc<Admin>,
     ) -> Arc<Self> {
         let Context { env, settings, metadata, partitions, shutdown, .. } = context.clone();
         let producer_ids = ProducerIds::new(Arc::clone(&metadata));
@@ -144,7 +139,7 @@ impl Coordinators {
                 metadata,
                 partitions,
                 shutdown,
-                topic_creator,
+                admin: Arc::downgrade(admin),
                 groups,
                 has_stopped_groups: AtomicBool::new(false),
                 idle_connections: IdleConnections::default(),
@@ -161,6 +156,17 @@ impl Coordinators {
                 persistence: Arc::clone(&context.persistence),
             }
         })
+    }
+
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, |this, _, request| this.serve_markers(request));
+        routes.add(self, |this, _, request| this.serve_verification(request));
+        routes.add(self, |this, _, request| this.serve_backlogs(request));
+        routes.add(self, |this, _, request| this.serve_outcomes(request));
+        routes.add(self, |this, _, request| this.serve_shard_call(request));
+        routes.add(self, |this, _, request| this.serve_share_state(request));
+        routes.add(self, |this, _, request| this.serve_reload(request));
+        routes.add(self, |this, _, request| this.serve_dead_letter_search(request));
     }
 }
 

@@ -90,7 +90,10 @@ impl Coordinators {
         }
         let coordinators = Arc::clone(self);
         Step::later(off_thread(move || {
-            let created = coordinators.topic_creator.create(topic);
+            let created = match coordinators.admin.upgrade() {
+                Some(admin) => admin.create_internal_topic(topic),
+                None => Err(CreateTopicError::Storage("the broker has shut down".to_owned())),
+            };
             created.map_err(|source| CoordinatorError::NoTopic { topic, source })
         }))
     }

@@ -112,7 +112,7 @@ impl Coordinators {
 
 /// The receiving side.
 impl Coordinators {
-    pub(crate) fn serve_share_state(&self, request: CallShareState) -> Step<CalledShareState> {
+    pub(super) fn serve_share_state(&self, request: CallShareState) -> Step<CalledShareState> {
         let _admission = self.share_state.admission.lock();
         let epoch = request.shard_epoch;
         let admitted = self.check_sender(&request);
@@ -149,7 +149,7 @@ impl Coordinators {
         if group_shard.is_some_and(has_left) { Err(given_up()) } else { Ok(()) }
     }
 
-    pub(crate) fn serve_dead_letter_search(
+    pub(super) fn serve_dead_letter_search(
         self: &Arc<Self>,
         FindDeadLetters { leader, shards }: FindDeadLetters,
     ) -> Step<FoundDeadLetters> {
@@ -171,7 +171,7 @@ impl Coordinators {
     }
 
     /// Runs on a leader.
-    pub(crate) fn serve_reload(&self, request: ReloadShareState) -> Step<bool> {
+    pub(super) fn serve_reload(&self, request: ReloadShareState) -> Step<bool> {
         request.keys.into_iter().for_each(|key| self.notify_reset(&key.into()));
         Step::Now(true)
     }

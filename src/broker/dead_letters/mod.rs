@@ -29,23 +29,22 @@ use std::time::Duration;
 
 use highwater_config::share::DeadLetterSettings;
 use highwater_coordinator::share_state::SharePartitionKey;
-use highwater_env::{Backoff, BytePermit, Clock, Pool};
+use highwater_env::{Backoff, BytePermit, Pool};
 use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
 use highwater_observe::warn;
 use highwater_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, Semaphore};
 
-pub(super) use self::remote::append_dead_letters;
 use self::remote::{AppendDeadLetters, AppendedDeadLetters};
-pub(super) use self::search::find_written_dead_letters;
 pub use self::stats::DeadLetterCounts;
 use self::stats::Stats;
 pub use self::target::check_dead_letter_topic;
 use self::target::{Target, TargetError};
-use super::Broker;
+use super::admin::Admin;
 use super::context::Context;
+use super::coordinators::Coordinators;
 use super::partition::{Hold, HoldReason, Partition, PartitionAppendError};
-use super::peers::PeerError;
+use super::peers::{PeerError, Routes};
 use super::registry::{Lookup, OpenPartitionError};
 use super::router::PartitionRef;
 use super::step::{BoxFuture, off_thread};
@@ -164,8 +163,10 @@ pub(crate) type InProgress = OwnedRwLockReadGuard<()>;
 /// The writer of all dead letters of a broker.
 #[derive(Debug)]
 pub(crate) struct DeadLetters {
-    broker: Weak<Broker>,
-    clock: Arc<dyn Clock>,
+    context: Context,
+    /// Gone once the broker has been dropped.
+    admin: Weak<Admin>,
+    coordinators: Arc<Coordinators>,
     /// One batch is copied at a time, which bounds memory and keeps the order of the requests.
     copying: Arc<Semaphore>,
     sending: Semaphore,
@@ -218,7 +219,11 @@ struct Appended {
 }
 
 impl DeadLetters {
-    pub(super) fn new(broker: &Weak<Broker>, context: &Context) -> Arc<Self> {
+    pub(super) fn new(
+        context: &Context,
+        admin: &Arc<Admin>,
+        coordinators: &Arc<Coordinators>,
+    ) -> Arc<Self> {
         let changed = Arc::clone(&context.partitions.topics_changed);
         let notify = Arc::clone(&changed);
         context.metadata.subscribe(Box::new(move |before, after| {
@@ -229,14 +234,20 @@ impl DeadLetters {
             }
         }));
         Arc::new(Self {
-            broker: Weak::clone(broker),
-            clock: Arc::clone(&context.env.clock),
+            context: context.clone(),
+            admin: Arc::downgrade(admin),
+            coordinators: Arc::clone(coordinators),
             copying: Arc::new(Semaphore::new(1)),
             sending: Semaphore::new(SENDING_MAX),
             running: Arc::default(),
             changed,
             stats: Stats::new(Arc::clone(&context.health)),
         })
+    }
+
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, remote::append_dead_letters);
+        routes.add(self, search::find_written_dead_letters);
     }
 
     /// Completes when the first batch of dead letters is durable, or none is wanted any longer
@@ -248,14 +259,14 @@ impl DeadLetters {
         let mut hold = self.hold_source(&letter);
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
-            let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
+            let hold_until = this.context.env.clock.monotonic() + HOLD_TIME_MAX;
             loop {
                 let in_progress = Arc::clone(&this.running).read_owned().await;
                 let changed = this.changed.notified();
                 let written = this.attempt(&mut letter).await;
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
-                hold.take_if(|_| this.clock.monotonic() >= hold_until);
+                hold.take_if(|_| this.context.env.clock.monotonic() >= hold_until);
                 let error = match written {
                     Ok((next, letters)) => {
                         let from = letter.remaining.start;
@@ -275,13 +286,13 @@ impl DeadLetters {
                     WriteError::Closed => std::future::pending().await,
                     // The next leader writes it. This ends when the share-partition is closed.
                     WriteError::SourceMoved => {
-                        let _ = this.clock.timeout(backoff.delay(), changed).await;
+                        let _ = this.context.env.clock.timeout(backoff.delay(), changed).await;
                     }
                     error => {
                         let from = letter.remaining.start;
                         hold = hold.map(|hold| hold.replace(HoldReason::FailingDeadLetter, from));
                         waiting.fail(&error);
-                        let _ = this.clock.timeout(backoff.delay(), changed).await;
+                        let _ = this.context.env.clock.timeout(backoff.delay(), changed).await;
                         backoff.double();
                     }
                 }
@@ -292,7 +303,7 @@ impl DeadLetters {
     /// Starts no more writes, and waits for at most `timeout` until those in progress have failed
     /// or are stored as archived.
     pub(super) async fn stop(&self, timeout: Duration) {
-        match self.clock.timeout(timeout, self.running.write()).await {
+        match self.context.env.clock.timeout(timeout, self.running.write()).await {
             Ok(stopped) => std::mem::forget(stopped),
             Err(_) => warn!("dead letters are unfinished at shutdown, and may be written again"),
         }
@@ -310,16 +321,19 @@ impl DeadLetters {
     /// Returns the source partition if its log is open.
     fn open_source(&self, letter: &DeadLetter) -> Option<Arc<Partition>> {
         let SharePartitionKey { topic_id, partition, .. } = letter.key;
-        match self.broker.upgrade()?.partitions.find_by_id(topic_id, partition) {
+        match self.context.partitions.find_by_id(topic_id, partition) {
             Lookup::Open(source) => Some(source),
             Lookup::Closed(_) | Lookup::Unknown => None,
         }
     }
 
     /// Like [`Self::write_batch`], without the dead letters that an earlier attempt has written.
-    async fn attempt(&self, letter: &mut DeadLetter) -> Result<(Offset, u64), WriteError> {
+    async fn attempt(
+        self: &Arc<Self>,
+        letter: &mut DeadLetter,
+    ) -> Result<(Offset, u64), WriteError> {
         if letter.is_in_doubt {
-            letter.found = Arc::new(search::find_written(&self.broker, letter).await?);
+            letter.found = Arc::new(search::find_written(self, letter).await?);
         }
         let written = self.write_batch(letter.clone()).await;
         letter.is_in_doubt = written.is_err();
@@ -328,7 +342,10 @@ impl DeadLetters {
 
     /// Makes the dead letters for a prefix of the range durable. Returns the first offset after the
     /// prefix, and the number of dead letters.
-    async fn write_batch(&self, letter: DeadLetter) -> Result<(Offset, u64), WriteError> {
+    async fn write_batch(
+        self: &Arc<Self>,
+        letter: DeadLetter,
+    ) -> Result<(Offset, u64), WriteError> {
         if let Some(source) = self.open_source(&letter) {
             let end = letter.remaining.end.min(source.offsets().view.log_end);
             if !source.sync_to(end).await {
@@ -337,12 +354,11 @@ impl DeadLetters {
         }
         let sending = self.sending.acquire().await;
         let permit = Arc::clone(&self.copying).acquire_owned().await;
-        let broker = Weak::clone(&self.broker);
+        let writer = Arc::clone(self);
         let (next, written) = off_thread(move || {
             let _permit = permit;
-            let broker = broker.upgrade().ok_or(WriteError::Closed)?;
-            let written = append_batch(&broker, &letter);
-            if broker.shutdown.is_requested() { Err(WriteError::Closed) } else { written }
+            let written = append_batch(&writer, &letter);
+            if writer.context.shutdown.is_requested() { Err(WriteError::Closed) } else { written }
         })
         .await?;
         let letters = match written {
@@ -379,29 +395,33 @@ struct Route {
 }
 
 /// Returns `None` if no dead letters are wanted any longer. Blocks.
-fn find_route(broker: &Broker, key: &SharePartitionKey) -> Result<Option<Route>, WriteError> {
-    let Some(settings) = broker.coordinators.share_settings(&key.group).dead_letters else {
+fn find_route(writer: &DeadLetters, key: &SharePartitionKey) -> Result<Option<Route>, WriteError> {
+    let admin = writer.admin.upgrade().ok_or(WriteError::Closed)?;
+    let Some(settings) = writer.coordinators.share_settings(&key.group).dead_letters else {
         return Ok(None);
     };
-    let source = broker.partitions.find_by_id(key.topic_id, key.partition);
-    if source.lacks_leader() && broker.partitions.deployment.leaders_can_move() {
+    let source = writer.context.partitions.find_by_id(key.topic_id, key.partition);
+    if source.lacks_leader() && writer.context.partitions.deployment.leaders_can_move() {
         return Err(WriteError::SourceMoved);
     }
     let Some(source) = open(source)? else { return Ok(None) };
-    let target = target::find(broker, &key.group, &settings, &source)?;
+    let target = target::find(&writer.context, &admin, &key.group, &settings, &source)?;
     Ok(Some(Route { settings, source, target }))
 }
 
 /// Appends or sends the dead letters for a prefix of the range, and returns the offset after it.
 /// Blocks.
-fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written), WriteError> {
-    let Some(Route { settings, source, target }) = find_route(broker, &letter.key)? else {
+fn append_batch(
+    writer: &DeadLetters,
+    letter: &DeadLetter,
+) -> Result<(Offset, Written), WriteError> {
+    let Some(Route { settings, source, target }) = find_route(writer, &letter.key)? else {
         return Ok((letter.remaining.end, Written::Nothing));
     };
-    let now = broker.env.clock.wall();
+    let now = writer.context.env.clock.wall();
     let PartitionRef { topic_id, index } = target.partition;
     let copy = batch::Copy { letter, source: &source, target: &target, now, settings: &settings };
-    let pool = broker.budget.pool(Pool::Decompression);
+    let pool = writer.context.budget.pool(Pool::Decompression);
     let mut memory = pool.empty_permit();
     let built = copy.build(&pool, &mut memory);
     // Its files may have been removed, which must not pass for missing records.
@@ -413,9 +433,12 @@ fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written
     if let Some(leader) = target.remote_leader {
         memory.resize(bytes.capacity());
         let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
-        return Ok((next, Written::Remote(leader, broker.router.call(leader, request), memory)));
+        return Ok((
+            next,
+            Written::Remote(leader, writer.context.router.call(leader, request), memory),
+        ));
     }
-    let partition = open(broker.partitions.find_by_id(topic_id, index))?;
+    let partition = open(writer.context.partitions.find_by_id(topic_id, index))?;
     Ok((next, Written::Local(append(partition, bytes, now)?)))
 }
 

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 
-use super::{Appended, WriteError, append, open};
-use crate::Broker;
+use super::{Appended, DeadLetters, WriteError, append, open};
 use crate::partition::PartitionAppendError;
 use crate::peers::PeerRequest;
 use crate::router::{PartitionRef, is_plain_batch};
@@ -32,15 +31,15 @@ impl PeerRequest for AppendDeadLetters {
 }
 
 /// The append is serial, so that the batches of one broker keep their order.
-pub(crate) fn append_dead_letters(
-    broker: &Arc<Broker>,
+pub(super) fn append_dead_letters(
+    writer: &Arc<DeadLetters>,
     _: BrokerId,
     request: AppendDeadLetters,
 ) -> Step<AppendedDeadLetters> {
-    let broker = Arc::clone(broker);
-    let backpressure = broker.persistence.backpressure();
+    let writer = Arc::clone(writer);
+    let backpressure = writer.context.persistence.backpressure();
     Step::serial(async move {
-        let appended = append_when_current(broker, request).await;
+        let appended = append_when_current(writer, request).await;
         Step::later(async move {
             // The sender limits its requests in flight, so a late response slows it down.
             if let Some(backpressure) = backpressure {
@@ -56,21 +55,24 @@ pub(crate) fn append_dead_letters(
 
 /// The sender may just have restricted the readers of the topic, which this broker must know first.
 async fn append_when_current(
-    broker: Arc<Broker>,
+    writer: Arc<DeadLetters>,
     request: AppendDeadLetters,
 ) -> Result<Appended, WriteError> {
-    if let Some(caught_up) = broker.persistence.confirm_leadership() {
+    if let Some(caught_up) = writer.context.persistence.confirm_leadership() {
         caught_up.await.map_err(|_| PartitionAppendError::Retired)?;
     }
-    off_thread(move || append_received(&broker, request)).await
+    off_thread(move || append_received(&writer, request)).await
 }
 
 /// Blocks.
-fn append_received(broker: &Broker, request: AppendDeadLetters) -> Result<Appended, WriteError> {
+fn append_received(
+    writer: &DeadLetters,
+    request: AppendDeadLetters,
+) -> Result<Appended, WriteError> {
     let AppendDeadLetters { target, batch } = request;
     if !is_plain_batch(&batch) {
         return Err(WriteError::Malformed);
     }
-    let partition = open(broker.partitions.find_by_id(target.topic_id, target.index))?;
-    append(partition, batch.into(), broker.env.clock.wall())
+    let partition = open(writer.context.partitions.find_by_id(target.topic_id, target.index))?;
+    append(partition, batch.into(), writer.context.env.clock.wall())
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use highwater_env::Pool;
 use highwater_log::{LogView, StoredRecord, TimeQuery};
@@ -14,8 +14,7 @@ use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Offset, Timestamp};
 
-use super::{DeadLetter, Route, WriteError, find_route, open};
-use crate::Broker;
+use super::{DeadLetter, DeadLetters, Route, WriteError, find_route, open};
 use crate::partition::PartitionAppendError;
 use crate::peers::{PeerError, PeerRequest};
 use crate::router::PartitionRef;
@@ -46,17 +45,17 @@ impl PeerRequest for FindWrittenDeadLetters {
 
 /// Returns the remaining records of `letter` that have a durable dead letter.
 pub(super) async fn find_written(
-    broker: &Weak<Broker>,
+    writer: &Arc<DeadLetters>,
     letter: &DeadLetter,
 ) -> Result<BTreeSet<Offset>, WriteError> {
     let Some(since) = letter.ranges.iter().filter_map(|range| range.given_up_at).min() else {
         return Ok(BTreeSet::new());
     };
-    let broker = broker.upgrade().ok_or(WriteError::Closed)?;
+    let writer = Arc::clone(writer);
     let route = off_thread({
-        let broker = Arc::clone(&broker);
+        let writer = Arc::clone(&writer);
         let key = letter.key.clone();
-        move || find_route(&broker, &key)
+        move || find_route(&writer, &key)
     });
     let Some(Route { target, .. }) = route.await? else { return Ok(BTreeSet::new()) };
     let request = FindWrittenDeadLetters {
@@ -67,8 +66,8 @@ pub(super) async fn find_written(
         first: letter.remaining.start,
         end: letter.remaining.end,
     };
-    let Some(leader) = target.remote_leader else { return search_durably(broker, request).await };
-    match broker.router.call(leader, request).await {
+    let Some(leader) = target.remote_leader else { return search_durably(writer, request).await };
+    match writer.context.router.call(leader, request).await {
         Ok(WrittenDeadLetters { error: None, offsets }) => Ok(BTreeSet::from_iter(offsets)),
         Ok(WrittenDeadLetters { error: Some(error), .. }) => Err(WriteError::Search(error)),
         // That broker has not been upgraded yet. A duplicate is better than a stalled queue.
@@ -78,14 +77,14 @@ pub(super) async fn find_written(
 }
 
 /// Runs after the appends that the same broker has sent earlier, because those are serial.
-pub(crate) fn find_written_dead_letters(
-    broker: &Arc<Broker>,
+pub(super) fn find_written_dead_letters(
+    writer: &Arc<DeadLetters>,
     _: BrokerId,
     request: FindWrittenDeadLetters,
 ) -> Step<WrittenDeadLetters> {
-    let broker = Arc::clone(broker);
+    let writer = Arc::clone(writer);
     Step::later(async move {
-        match search_durably(broker, request).await {
+        match search_durably(writer, request).await {
             Ok(offsets) => WrittenDeadLetters { error: None, offsets: Vec::from_iter(offsets) },
             Err(error) => {
                 WrittenDeadLetters { error: Some(error.to_string()), offsets: Vec::new() }
@@ -95,16 +94,16 @@ pub(crate) fn find_written_dead_letters(
 }
 
 async fn search_durably(
-    broker: Arc<Broker>,
+    writer: Arc<DeadLetters>,
     request: FindWrittenDeadLetters,
 ) -> Result<BTreeSet<Offset>, WriteError> {
     let (partition, end, found) = off_thread(move || {
         let PartitionRef { topic_id, index } = request.target;
-        let partition = open(broker.partitions.find_by_id(topic_id, index))?;
+        let partition = open(writer.context.partitions.find_by_id(topic_id, index))?;
         let partition = partition.ok_or(PartitionAppendError::Retired)?;
         let view = partition.offsets().view;
         let mut found = BTreeSet::new();
-        let searched = request.search(&broker, &view, &mut found);
+        let searched = request.search(&writer, &view, &mut found);
         partition.count_read_descriptors();
         match searched {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -126,14 +125,14 @@ impl FindWrittenDeadLetters {
     /// Blocks.
     fn search(
         &self,
-        broker: &Broker,
+        writer: &DeadLetters,
         view: &LogView,
         found: &mut BTreeSet<Offset>,
     ) -> io::Result<()> {
         let Some(start) = view.offset_at(TimeQuery::At(self.since), view.log_end)? else {
             return Ok(());
         };
-        let pool = broker.budget.pool(Pool::Decompression);
+        let pool = writer.context.budget.pool(Pool::Decompression);
         view.read_records(start.offset..view.log_end, &pool, &mut |record| {
             found.extend(self.source_offset(&record));
             ControlFlow::Continue(())

@@ -14,9 +14,10 @@ use highwater_security::Principal;
 use highwater_security::audit::{self, Change};
 use highwater_types::{BrokerId, PartitionIndex, TopicName};
 
-use crate::Broker;
+use crate::admin::Admin;
 use crate::admin::configs::{BrokerConfigs, VALUE_BYTES_MAX, diff_overrides};
 use crate::admin::topics::CreateTopicError;
+use crate::context::Context;
 use crate::partition::Partition;
 use crate::router::PartitionRef;
 
@@ -66,14 +67,15 @@ pub(super) struct Target {
 
 /// Returns the partition for the dead letters of `group` from `source`. Blocks.
 pub(super) fn find(
-    broker: &Broker,
+    context: &Context,
+    admin: &Admin,
     group: &str,
     settings: &DeadLetterSettings,
     source: &Partition,
 ) -> Result<Target, TargetError> {
     let name = settings.topic.clone().unwrap_or_else(|| own_dead_letter_topic(group));
-    create_if_missing(broker, &name, settings)?;
-    let image = broker.metadata.image();
+    create_if_missing(context, admin, &name, settings)?;
+    let image = context.metadata.image();
     let topic = image.topic(&name).ok_or_else(|| TargetError::Missing(name.clone()))?;
     let source_name = &source.topic().name;
     let overrides = needed_overrides(&image, topic, settings, source_name);
@@ -81,34 +83,35 @@ pub(super) fn find(
     let resource = ConfigResource::Topic(topic.name.clone());
     if overrides != *image.overrides(&resource) {
         // Another broker may be adding a source too.
-        let _changes = broker.lock_changes();
-        let image = broker.metadata.image();
+        let _changes = admin.lock_changes();
+        let image = context.metadata.image();
         let overrides = needed_overrides(&image, topic, settings, source_name);
         let changes = diff_overrides(&resource, &image.overrides(&resource), &overrides);
-        let written = broker.metadata.alter_configs(changes);
+        let written = context.metadata.alter_configs(changes);
         written.map_err(|error| TargetError::NotConfigured(name, error))?;
-        broker.admin().apply_configs(&[resource].into());
+        admin.apply_configs(&[resource].into());
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
     let index = PartitionIndex::new(source.index().get() % count);
     Ok(Target {
         partition: PartitionRef { topic_id: topic.id, index },
-        settings: broker.partitions.policy_of(&image, topic).settings,
+        settings: context.partitions.policy_of(&image, topic).settings,
         has_own_size_limit: overrides.contains_key("max.message.bytes"),
-        remote_leader: topic.partition(index).and_then(|state| broker.router.remote_leader(state)),
+        remote_leader: topic.partition(index).and_then(|state| context.router.remote_leader(state)),
     })
 }
 
 /// Also checks a configured name. Blocks.
 fn create_if_missing(
-    broker: &Broker,
+    context: &Context,
+    admin: &Admin,
     name: &str,
     settings: &DeadLetterSettings,
 ) -> Result<(), TargetError> {
-    let image = broker.metadata.image();
+    let image = context.metadata.image();
     let mut configs = OWN_CONFIGS;
     if settings.topic.is_some() {
-        let broker_configs = BrokerConfigs::at(&broker.settings, &image);
+        let broker_configs = BrokerConfigs::at(&context.settings, &image);
         check_dead_letter_name(broker_configs.layers(), name).map_err(TargetError::Name)?;
         if !creates_dead_letter_topics(broker_configs.layers()) {
             return Ok(());
@@ -118,7 +121,7 @@ fn create_if_missing(
     if image.topic(name).is_some() {
         return Ok(());
     }
-    let created = broker.admin().create_missing_topic(name, configs);
+    let created = admin.create_missing_topic(name, configs);
     created.map_err(|error| TargetError::NotCreated(name.to_owned(), error))?;
     audit::log_change(&Change {
         action: "created a dead-letter topic",

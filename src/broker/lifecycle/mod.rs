@@ -4,12 +4,15 @@
 //! - `discovery` matches the partition directories on disk with the metadata, helped by
 //!   `checkpoint_entries` and by `future_logs`, which handles interrupted moves.
 //! - `recovery` opens the logs in the background after an unclean shutdown.
+//! - `joining` starts a broker of a cluster, and `migration` turns a single node into one.
 //! - `shutdown` syncs and closes everything, and marks the shutdown as clean.
 
 mod checkpoint_entries;
 mod discovery;
 pub mod displaced_logs;
 mod future_logs;
+mod joining;
+mod migration;
 mod recovery;
 mod shutdown;
 mod startup;
@@ -24,6 +27,7 @@ use highwater_observe::{Health, Metrics};
 use highwater_storage::LogDirectory;
 use highwater_types::TopicPartition;
 
+pub use self::joining::Joining;
 pub use self::shutdown::CloseError;
 use super::log_dir::{FailedDirectory, LogDir};
 

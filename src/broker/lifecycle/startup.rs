@@ -1,6 +1,6 @@
 //! Builds the broker from its components and starts its background work.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use highwater_config::Layers;
 use highwater_coordinator::runtime::StateMemory;
@@ -19,11 +19,13 @@ use super::OpenBroker;
 use super::discovery::{Discovered, start_directories};
 use super::recovery::DirectoryRecovery;
 use crate::activity::Activity;
-use crate::admin::topics::{CreateTopicError, check_letter_case};
+use crate::admin::Admin;
+use crate::admin::topics::check_letter_case;
 use crate::background::Background;
 use crate::background::moves::Move;
+use crate::background::schedules::Schedules;
 use crate::context::Context;
-use crate::coordinators::{Coordinators, InternalTopicCreator};
+use crate::coordinators::Coordinators;
 use crate::data::DataPlane;
 use crate::data::fetch::sessions::FetchSessions;
 use crate::dead_letters::DeadLetters;
@@ -107,30 +109,32 @@ impl Broker {
             path: context.settings.metadata_log_dir.clone(),
             source,
         };
-        let background = Background::new(&context, &sync_threads).map_err(failed)?;
-        let broker =
-            Arc::new_cyclic(|this| Self::assemble(this, context.clone(), background, sync_threads));
+        let schedules = Schedules::new(&context);
+        let background = Background::new(&context, &sync_threads, Arc::clone(&schedules) as _)
+            .map_err(failed)?;
+        let broker = Arc::new(Self::assemble(context.clone(), background, schedules, sync_threads));
         if !must_join {
-            broker.router.start(&broker, routes()).map_err(failed)?;
+            broker.router.start(routes(&broker)).map_err(failed)?;
         }
         broker.start_background();
         Ok((broker, context, moves))
     }
 
     fn assemble(
-        this: &Weak<Self>,
         context: Context,
         background: Arc<Background>,
+        schedules: Arc<Schedules>,
         sync_threads: Arc<SyncThreads>,
     ) -> Self {
         let coordinator_memory = StateMemory::new(Arc::clone(&context.budget));
-        let coordinators =
-            Coordinators::new(&context, &coordinator_memory, Box::new(Weak::clone(this)));
+        let tls = Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock)));
+        let admin = Admin::new(&context, &background, &tls);
+        let coordinators = Coordinators::new(&context, &coordinator_memory, &admin);
         let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
         let fetch_sessions = FetchSessions::with_budget(session_slots, &context.budget);
         let data_plane =
             DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share());
-        let dead_letters = DeadLetters::new(this, &context);
+        let dead_letters = DeadLetters::new(&context, &admin, &coordinators);
         Self {
             share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
             data_plane,
@@ -141,7 +145,7 @@ impl Broker {
             ),
             dead_letters,
             moves: Arc::clone(background.moves()),
-            tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
+            tls,
             sasl: OnceLock::new(),
             quotas: Quotas::new(&context),
             telemetry: Telemetry::new(&context),
@@ -157,7 +161,8 @@ impl Broker {
             health: context.health,
             partitions: context.partitions,
             shutdown: context.shutdown,
-            changes: Mutex::new(()),
+            admin,
+            schedules,
             bootstrap_loops: Mutex::default(),
             admin_turns: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
             coordinator_memory,
@@ -166,8 +171,7 @@ impl Broker {
             background,
             sync_threads,
             router: context.router,
-            wal: OnceLock::new(),
-            outgoing: OnceLock::new(),
+            member: OnceLock::new(),
             gateway_metrics: OnceLock::new(),
             mirror: OnceLock::new(),
             persistence: context.persistence,
@@ -255,14 +259,5 @@ fn new_context(
         health,
         shutdown,
         persistence,
-    }
-}
-
-/// The reference is weak because the broker owns the coordinators.
-impl InternalTopicCreator for Weak<Broker> {
-    fn create(&self, name: &'static str) -> Result<(), CreateTopicError> {
-        let closed = || CreateTopicError::Storage("the broker has shut down".to_owned());
-        let broker = self.upgrade().ok_or_else(closed)?;
-        broker.admin().create_internal_topic(name)
     }
 }

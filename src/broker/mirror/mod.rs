@@ -30,9 +30,10 @@ use highwater_types::{LeaderEpoch, PartitionIndex, TopicId};
 
 pub use self::groups::ShareReset;
 pub use self::logs::{AbortedTransaction, LocalLog};
+pub use crate::admin::MirrorRules;
 use crate::configs::BrokerConfigs;
 pub use crate::mirror_link::{
-    MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirrorRules, MirroredPartition,
+    MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirroredPartition,
 };
 use crate::session::{Session, SessionFactory, ShareGroupRequestError};
 use crate::topics::{BATCH_RECORDS_MAX, CreateTopicError, TopicSpec};
@@ -78,6 +79,7 @@ impl Destination {
 
     /// Must precede the first request of a client.
     pub fn attach(&self, link: MirrorLink) {
+        self.0.admin.mirror.get_or_init(|| Arc::clone(&link.rules));
         self.0.mirror.set(link).expect("a broker has one mirror");
     }
 
@@ -128,7 +130,7 @@ impl Destination {
 
     /// Raises the number of partitions to `count`.
     pub fn add_partitions(&self, topic: &Topic, count: usize) -> Result<(), DestinationError> {
-        let _changes = self.0.lock_changes();
+        let _changes = self.0.admin.lock_changes();
         for current in (topic.partitions.len()..count).step_by(BATCH_RECORDS_MAX) {
             let added = vec![vec![self.0.settings.node_id]; BATCH_RECORDS_MAX.min(count - current)];
             let current = PartitionIndex::new(i32::try_from(current).unwrap_or(i32::MAX));
@@ -139,7 +141,7 @@ impl Destination {
 
     /// Deletes a topic whose records have been saved.
     pub fn delete_topic(&self, topic: &Arc<Topic>) -> Result<(), DestinationError> {
-        let _changes = self.0.lock_changes();
+        let _changes = self.0.admin.lock_changes();
         let deleted =
             self.0.metadata.delete_topics(vec![highwater_metadata::TopicRef::Id(topic.id)]);
         self.0.background.apply_topics(std::slice::from_ref(topic));
@@ -155,7 +157,7 @@ impl Destination {
     ) -> Result<(), DestinationError> {
         const RESOURCES_MAX: usize = 200;
         for resources in resources.chunks(RESOURCES_MAX) {
-            let _changes = self.0.lock_changes();
+            let _changes = self.0.admin.lock_changes();
             let mut changes = Vec::new();
             for resource in resources {
                 let before = self.image().overrides(resource);
@@ -195,13 +197,13 @@ impl Destination {
     }
 
     pub fn mark_acls_as_copied(&self) -> Result<(), DestinationError> {
-        let _changes = self.0.lock_changes();
+        let _changes = self.0.admin.lock_changes();
         Ok(self.0.metadata.mark_acls_as_copied()?)
     }
 
     /// Makes `acls` the copied ACLs, and keeps the local ones.
     pub fn replace_copied_acls(&self, acls: &[Acl]) -> Result<(), DestinationError> {
-        let _changes = self.0.lock_changes();
+        let _changes = self.0.admin.lock_changes();
         Ok(self.0.metadata.replace_copied_acls(acls)?)
     }
 

@@ -193,14 +193,13 @@ async fn start_requests(
 ) -> Option<()> {
     let turn = unless(closed, peer.turn.lock()).await?;
     let _turn = (!Mistake::KeepReplacedLink.is_planted()).then_some(turn);
-    let (broker, routes) = network.service.get()?;
+    let routes = network.routes.get()?;
     loop {
         let Received { request, confirmation, responder } =
             unless(closed, received.recv()).await??;
         unless(closed, confirmation).await?.ok()?;
-        let started = routes.start(&broker.upgrade()?, peer.id, &request);
-        let mut step = match started {
-            Ok(step) => step,
+        let mut step = match routes.start(peer.id, &request) {
+            Ok(step) => step?,
             Err(error) => {
                 responder.respond(Err(error));
                 continue;

@@ -2,7 +2,7 @@
 //! (`docs/internals/decisions/27-cluster.md`).
 //!
 //! A feature declares its messages with `wire_structs!`, implements `PeerRequest`, and adds its
-//! handler to `broker/peer_routes.rs`. The transport guarantees:
+//! handler to the [`Routes`] at startup. The transport guarantees:
 //!
 //! - A request is never repeated. After most errors its outcome is unknown, and it may still start.
 //! - The handlers of one sender start in the order of its calls, also across reconnections, though
@@ -31,8 +31,8 @@ mod stream;
 mod tls;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 use highwater_env::{self as env, ByteBudget, Clock};
 use highwater_metadata::BrokerRegistration;
@@ -48,7 +48,6 @@ use self::network::Network;
 pub(crate) use self::routes::PeerRequest;
 pub(super) use self::routes::Routes;
 pub use self::stream::PeerStream;
-use super::Broker;
 use super::step::BoxFuture;
 
 /// The version of all messages. Two brokers use the lower of theirs, so a new field is declared as
@@ -74,10 +73,10 @@ impl Peers {
     }
 
     /// Connects to the members and serves their requests. Must be called inside the async runtime.
-    pub(super) fn start(&self, broker: Weak<Broker>, routes: Arc<Routes>) -> io::Result<()> {
+    pub(super) fn start(&self, routes: Arc<Routes>) -> io::Result<()> {
         let socket = self.socket.lock().take().expect("a broker starts once");
         let socket = TcpListener::from_std(socket)?.into();
-        self.network.service.get_or_init(|| (broker, routes));
+        self.network.routes.get_or_init(|| routes);
         // Both are detached, because they end with the incarnation.
         drop(env::spawn(inbound::accept(Arc::clone(&self.network), socket)));
         drop(env::spawn(outbound::follow_members(Arc::clone(&self.network))));

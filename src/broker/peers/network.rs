@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use highwater_env::{ByteBudget, BytePermit, Clock, Pool};
@@ -19,7 +19,6 @@ use super::peer::{Peer, Unsent};
 use super::routes::Routes;
 use super::stream::PeerStream;
 use super::tls::Tls;
-use crate::Broker;
 
 /// How long an unknown certificate waits for the list of members to catch up.
 const MEMBERS_LAG_MAX: Duration = Duration::from_secs(2);
@@ -37,7 +36,7 @@ pub(super) struct Network {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) tls: Tls,
     /// Set before the first connection.
-    pub(super) service: OnceLock<(Weak<Broker>, Arc<Routes>)>,
+    pub(super) routes: OnceLock<Arc<Routes>>,
     acceptor: Mutex<Option<Acceptor>>,
     peers: watch::Sender<BTreeMap<BrokerId, Arc<Peer>>>,
     links_opened: AtomicU64,
@@ -56,7 +55,7 @@ impl Network {
         Self {
             incarnation,
             tls,
-            service: OnceLock::new(),
+            routes: OnceLock::new(),
             acceptor: Mutex::new(None),
             peers: watch::Sender::default(),
             links_opened: AtomicU64::new(0),

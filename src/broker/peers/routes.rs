@@ -12,7 +12,6 @@ use highwater_types::wire::{self, Wire};
 use super::VERSION;
 use super::error::PeerError;
 use super::frame::Frame;
-use crate::Broker;
 use crate::step::Step;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,11 +29,14 @@ pub(crate) trait PeerRequest: Wire + 'static {
     }
 }
 
-/// Gets the sender's id.
-type Handler<R> = fn(&Arc<Broker>, BrokerId, R) -> Step<<R as PeerRequest>::Response>;
+/// Gets the sender's id. Returns `None` if the component that serves the request is gone.
+type Handler<R> =
+    Arc<dyn Fn(BrokerId, R) -> Option<Step<<R as PeerRequest>::Response>> + Send + Sync>;
 
-type FrameHandler =
-    Box<dyn Fn(&Arc<Broker>, BrokerId, &Frame) -> Result<Step<Vec<u8>>, PeerError> + Send + Sync>;
+/// The body of the response, or `None` as for a [`Handler`].
+type Started = Result<Option<Step<Vec<u8>>>, PeerError>;
+
+type FrameHandler = Box<dyn Fn(BrokerId, &Frame) -> Started + Send + Sync>;
 
 struct Route {
     /// A [`Handler`].
@@ -47,37 +49,43 @@ struct Route {
 pub(crate) struct Routes(HashMap<i16, Route>);
 
 impl Routes {
-    /// The handler runs on the async runtime, and must not block.
+    /// The handler gets `component` and the sender's id. It runs on the async runtime, and must not
+    /// block. The route does not keep the component alive.
     ///
     /// - [`Step::Later`] runs concurrently with other requests. It is dropped when the request's
     ///   timeout passes or the link fails, so work that must complete needs a task of its own.
     /// - [`Step::Serial`] is never cancelled, and delays *all* later requests of that sender. It
     ///   must be short, and must not call a broker.
-    pub(crate) fn add<R: PeerRequest>(&mut self, handler: Handler<R>) {
-        let encoded: FrameHandler = Box::new(move |broker, sender, frame| {
+    pub(crate) fn add<C: Send + Sync + 'static, R: PeerRequest>(
+        &mut self,
+        component: &Arc<C>,
+        handler: fn(&Arc<C>, BrokerId, R) -> Step<R::Response>,
+    ) {
+        let component = Arc::downgrade(component);
+        let typed: Handler<R> =
+            Arc::new(move |sender, request| Some(handler(&component.upgrade()?, sender, request)));
+        let handler = Arc::clone(&typed);
+        let encoded: FrameHandler = Box::new(move |sender, frame| {
             let version = frame.header.version;
-            let step = handler(broker, sender, decode(&frame.body, version)?);
-            Ok(step.map(move |response| wire::encode(&response, version)))
+            let step = handler(sender, decode(&frame.body, version)?);
+            Ok(step.map(|step| step.map(move |response| wire::encode(&response, version))))
         });
-        let route = Route { typed: Box::new(handler), encoded };
+        let route = Route { typed: Box::new(typed), encoded };
         assert!(self.0.insert(R::KEY, route).is_none(), "two requests have the key {}", R::KEY);
     }
 
     /// For a broker's requests to itself.
-    pub(crate) fn handler<R: PeerRequest>(&self) -> Handler<R> {
+    pub(crate) fn handler<R: PeerRequest>(&self) -> &Handler<R> {
         let handler = self.0.get(&R::KEY).and_then(|route| route.typed.downcast_ref());
-        *handler.expect("every request has a route")
+        handler.expect("every request has a route")
     }
 
-    /// Calls the handler. The step yields the body of the response.
-    pub(super) fn start(
-        &self,
-        broker: &Arc<Broker>,
-        sender: BrokerId,
-        request: &Frame,
-    ) -> Result<Step<Vec<u8>>, PeerError> {
-        let route = self.0.get(&request.header.key).filter(|_| request.header.version <= VERSION);
-        (route.ok_or(PeerError::Unsupported)?.encoded)(broker, sender, request)
+    /// Calls the handler of a request from another broker.
+    pub(super) fn start(&self, sender: BrokerId, request: &Frame) -> Started {
+        match self.0.get(&request.header.key) {
+            Some(route) if request.header.version <= VERSION => (route.encoded)(sender, request),
+            _ => Err(PeerError::Unsupported),
+        }
     }
 }
 

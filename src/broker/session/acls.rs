@@ -78,7 +78,7 @@ impl AclEditor {
             return vec![Err(AclError::TooMany); requested.len()];
         }
         let broker = self.session.broker();
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let has_ranges = cidr_acls_supported(broker.metadata.image().metadata_version());
         let check = |acl: Result<Acl, InvalidAcl>| match acl? {
             acl if acl.host.is_range() && !has_ranges => Err(AclError::RangesUnsupported),
@@ -110,7 +110,7 @@ impl AclEditor {
         }
         let broker = self.session.broker();
         // The lock guarantees that the selected ACLs still exist when their removal is written.
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let acls = self.authorizer.acls();
         let image = broker.metadata.image();
         let is_mirroring = broker.mirror.get().is_some_and(|link| link.rules.copies_acls());

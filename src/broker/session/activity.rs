@@ -76,20 +76,20 @@ pub struct Reported<T> {
     pub missing_brokers: Vec<BrokerId>,
 }
 
-pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add(|broker, _, ListSamples { from, to }| {
+pub(super) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
+    routes.add(broker, |broker, _, ListSamples { from, to }| {
         report(broker, move |session, activity| {
             session.sample_if_due(activity);
             SampleList { samples: activity.history.lock().samples(&(from..=to)) }
         })
     });
-    routes.add(|broker, _, ListBusiest { from, to }| {
+    routes.add(broker, |broker, _, ListBusiest { from, to }| {
         report(broker, move |session, activity| {
             session.sample_if_due(activity);
             activity.history.lock().busiest(&(from..=to))
         })
     });
-    routes.add(|broker, _, ListConnections {}| {
+    routes.add(broker, |broker, _, ListConnections {}| {
         report(broker, |session, activity| ConnectionList {
             connections: activity.connections.list(session.node_id()),
         })

@@ -80,7 +80,7 @@ impl Session {
     ) -> Result<(), UpdateFeaturesError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let levels = FeatureRules {
             image: &broker.metadata.image(),
             node: self.node_id(),
@@ -100,7 +100,7 @@ impl Session {
     pub fn unregister(&self, role: NodeRole, id: BrokerId) -> Result<(), MembershipChangeError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let records = match role {
             NodeRole::Broker if self.leaders_can_move() => {
                 self.membership(&broker.metadata.image()).unregister_fenced(id)?

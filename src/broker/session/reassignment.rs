@@ -62,7 +62,7 @@ impl Session {
     ) -> Result<Vec<Result<(), ReassignmentError>>, Denied> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let image = broker.metadata.image();
         let brokers = ReplicaPlacer::of(&image);
         let mut records = Vec::new();

@@ -37,7 +37,7 @@ impl Fixture {
             }],
             ..BrokerSettings::default()
         };
-        let broker = crate::test_broker::open(directory.path(), settings);
+        let broker = crate::tests::open(directory.path(), settings);
         let caller = Caller::anonymous(([127, 0, 0, 1], 4000).into(), ListenerId::Http);
         let session = SessionFactory::new(broker).open(caller);
         let topics = vec![TopicSpec::with_defaults(TOPIC)];

@@ -94,7 +94,7 @@ impl Session {
     /// Keeps users from being deleted meanwhile, so that no token is written after the removal of
     /// its owner's tokens. Fails if the caller has been deleted since its request began.
     fn lock_users(&self) -> Result<MutexGuard<'_, ()>, TokenError> {
-        let users = self.broker().changes.lock();
+        let users = self.broker().admin.changes.lock();
         let credential = self.caller().credential.as_ref();
         match credential.and_then(|credential| self.watch_credential(credential)) {
             Some(revoked) if revoked.is_requested() => Err(TokenError::NotAllowed),

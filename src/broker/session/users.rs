@@ -87,7 +87,7 @@ impl Session {
     ) -> Result<BTreeMap<&'a str, Result<(), ScramChangeError>>, Denied> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.lock_changes();
+        let _changes = broker.admin.lock_changes();
         let image = broker.metadata.image();
         let mut described = BTreeMap::new();
         let changes = changes.inspect(|change| described.extend(describe_change(&image, change)));

@@ -30,7 +30,7 @@ use crate::admin::{Admin, Mode};
 use crate::internal_topics::is_internal;
 use crate::telemetry::{InvalidSubscription, Subscription};
 
-impl Admin<'_> {
+impl Admin {
     /// Alters configs in one append to the metadata log. Returns one outcome per resource, in
     /// request order. Blocks.
     pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
@@ -40,7 +40,7 @@ impl Admin<'_> {
             node: self.settings.node_id,
             now: self.env.clock.wall(),
             image: &image,
-            configs: BrokerConfigs::at(self.settings, &image),
+            configs: BrokerConfigs::at(&self.settings, &image),
         };
         let broker_keys = tls::broker_keys(&request.resources);
         let mut planned = planner.plan_all(request.resources);
@@ -75,7 +75,7 @@ impl Admin<'_> {
         let is_copied = |change: &ConfigChange| {
             matches!(&change.resource, ConfigResource::Topic(name) if image.is_read_only(name.as_str()))
                 && mirror::is_copied_config(&change.key)
-                && self.mirror.is_none_or(|mirror| !mirror.excludes_config(&change.key))
+                && self.mirror.get().is_none_or(|mirror| !mirror.excludes_config(&change.key))
         };
         let refuse = |planned: &mut PlannedChange| {
             let changes = planned.result.as_mut().ok();
@@ -93,7 +93,7 @@ impl Admin<'_> {
             self.tls.install(stores);
             return Ok(());
         }
-        changes.iter().for_each(|change| warn_if_ineffective(self.settings, change));
+        changes.iter().for_each(|change| warn_if_ineffective(&self.settings, change));
         let resources = changes.iter().map(|change| change.resource.clone()).collect();
         self.metadata.alter_configs(changes)?;
         self.tls.install(stores);

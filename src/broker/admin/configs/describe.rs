@@ -56,7 +56,7 @@ pub enum DescribeConfigError {
     SubscriptionWithoutName,
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Describes the configs of one resource as of `image`. Does not block.
     pub fn describe_configs(
         &self,
@@ -75,7 +75,7 @@ impl Admin<'_> {
         image: &Image,
         resource: &ResourceName,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
-        let configs = BrokerConfigs::at(self.settings, image);
+        let configs = BrokerConfigs::at(&self.settings, image);
         let name = &resource.name;
         match resource.kind {
             ResourceType::Topic => {

@@ -11,10 +11,10 @@ use super::change::{KeyChange, ResourceChange};
 use super::resource::ResourceType;
 use crate::admin::Admin;
 
-impl Admin<'_> {
+impl Admin {
     /// Reloads the stores whose files have changed. Blocks.
     pub(crate) fn reload_tls_stores(&self) {
-        let configs = || BrokerConfigs::at(self.settings, &self.metadata.image());
+        let configs = || BrokerConfigs::at(&self.settings, &self.metadata.image());
         // Unchanged files must not hold up other admin requests, however slowly they are read.
         if self.tls.needs_reload(configs().layers()) {
             // Only this broker changes its stores, so a cluster's lock is not needed.

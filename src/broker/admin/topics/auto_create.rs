@@ -18,7 +18,7 @@ pub struct NotCreated {
     pub error: ChangeError<CreateTopicError>,
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Returns true if a request for these topics would create any: one is missing, its name is
     /// valid, and automatic creation is enabled.
     pub(crate) fn would_auto_create<'a>(
@@ -83,11 +83,11 @@ impl Admin<'_> {
 
     /// A local topic with a name that the mirror has selected would hide the source's.
     pub(crate) fn is_reserved(&self, name: &str) -> bool {
-        self.mirror.is_some_and(|mirror| mirror.reserves_topic(name))
+        self.mirror.get().is_some_and(|mirror| mirror.reserves_topic(name))
     }
 
     fn spec_of(&self, name: &str) -> TopicSpec {
-        internal::spec(self.settings, name, self.broker_count())
+        internal::spec(&self.settings, name, self.broker_count())
             .unwrap_or_else(|| TopicSpec::with_defaults(name))
     }
 }

@@ -171,7 +171,7 @@ impl From<MetadataError> for CreateTopicError {
     }
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
     /// first appearance in the request. Blocks.
     pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
@@ -189,7 +189,7 @@ impl Admin<'_> {
     }
 
     pub(super) fn plan_topics(&self, image: &Image, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
-        let rules = CreationRules::of(self.settings, image, self.metadata.collisions());
+        let rules = CreationRules::of(&self.settings, image, self.metadata.collisions());
         plan(&rules, &mut self.replica_placer(image), specs)
     }
 
@@ -201,7 +201,7 @@ impl Admin<'_> {
             let topic = topic?;
             let id = ids.next().expect("the store returns one result per topic");
             let id = id.map_err(|error| error.map(CreateTopicError::from))?;
-            for warning in ineffective_overrides(self.settings, &topic.configs, table::topic) {
+            for warning in ineffective_overrides(&self.settings, &topic.configs, table::topic) {
                 warn!(topic = %topic.name, "topic config {warning}");
             }
             Ok(IdentifiedTopic { id, topic })

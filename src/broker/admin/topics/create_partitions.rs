@@ -98,7 +98,7 @@ impl From<MetadataError> for CreatePartitionsError {
     }
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Adds partitions to topics. Returns one outcome per name, in order of first appearance in the
     /// request. Blocks.
     pub fn create_partitions(&self, request: CreatePartitions) -> Vec<CreatePartitionsOutcome> {

@@ -68,7 +68,7 @@ pub enum DeleteTopicError {
     Storage(String),
 }
 
-impl Admin<'_> {
+impl Admin {
     /// Deletes topics in one append to the metadata log, and renames their directories before
     /// returning. Returns one outcome per topic, in order of first appearance in the request.
     /// Blocks.
@@ -97,7 +97,8 @@ impl Admin<'_> {
         image: &Image,
         mut planned: Vec<DeleteTopicOutcome>,
     ) -> Vec<DeleteTopicOutcome> {
-        let keeps_schemas = !BrokerConfigs::at(self.settings, image).layers().flag(TOPIC_DELETABLE);
+        let keeps_schemas =
+            !BrokerConfigs::at(&self.settings, image).layers().flag(TOPIC_DELETABLE);
         for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
             if outcome.name.as_ref().is_some_and(|name| image.is_read_only(name)) {
                 outcome.result = Err(ChangeError::ReadOnly(ReadOnlyTopic));

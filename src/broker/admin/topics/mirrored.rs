@@ -8,7 +8,7 @@ use highwater_types::TopicId;
 use super::create::{CreateTopicError, TopicPlan, TopicSpec};
 use crate::admin::Admin;
 
-impl Admin<'_> {
+impl Admin {
     /// Creates read-only topics in one append to the metadata log. Their names must differ. Returns
     /// a result for each. Blocks.
     pub(crate) fn create_mirrored_topics(

@@ -19,7 +19,6 @@ use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
 use super::unclaimed_holds::find_targets_in_doubt;
 use super::{Schedules, open};
-use crate::Broker;
 use crate::partition::{Partition, SyncWaiter};
 use crate::peers::Routes;
 use crate::registry::Lookup;
@@ -35,18 +34,20 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shorter, because a search is repeated every second while its target is failing.
 const SEARCH_SYNC_TIMEOUT: Duration = Duration::from_millis(250);
 
-pub(crate) fn add_routes(routes: &mut Routes) {
-    routes.add(begin_firings);
-    routes.add(append_firings);
-    routes.add(search_firing);
-    routes.add(release_holds);
-    routes.add(describe_schedules);
-    routes.add(find_pending_ids);
-    routes.add(find_targets_in_doubt);
+impl Schedules {
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, begin_firings);
+        routes.add(self, append_firings);
+        routes.add(self, search_firing);
+        routes.add(self, release_holds);
+        routes.add(self, describe_schedules);
+        routes.add(self, find_pending_ids);
+        routes.add(self, find_targets_in_doubt);
+    }
 }
 
-pub(super) fn begin_firings(
-    broker: &Arc<Broker>,
+fn begin_firings(
+    schedules: &Arc<Schedules>,
     _: BrokerId,
     BeginFirings { source, targets }: BeginFirings,
 ) -> Step<Vec<BegunFiring>> {
@@ -55,7 +56,7 @@ pub(super) fn begin_firings(
         let token = partition.issue_firing_token(source);
         Ok(BegunFiring { error: None, token, log_end_offset: partition.offsets().view.log_end })
     };
-    let schedules = Arc::clone(&broker.background.schedules);
+    let schedules = Arc::clone(schedules);
     Step::later(async move {
         let failed = |error| BegunFiring { error: Some(error), ..BegunFiring::default() };
         let begun = for_each_blocking(&schedules, targets, begin).await;
@@ -63,14 +64,14 @@ pub(super) fn begin_firings(
     })
 }
 
-pub(super) fn append_firings(
-    broker: &Arc<Broker>,
+fn append_firings(
+    schedules: &Arc<Schedules>,
     sender: BrokerId,
     AppendFirings { source, firings }: AppendFirings,
 ) -> Step<Vec<AppendedFiring>> {
-    let schedules = Arc::clone(&broker.background.schedules);
-    let holder = local_source(broker, sender, source);
-    let backpressure = broker.persistence.backpressure();
+    let schedules = Arc::clone(schedules);
+    let holder = local_source(&schedules, sender, source);
+    let backpressure = schedules.persistence.backpressure();
     Step::later(async move {
         if let Some(backpressure) = backpressure {
             backpressure.await;
@@ -112,13 +113,13 @@ fn append(
     Ok(appends)
 }
 
-pub(super) fn search_firing(
-    broker: &Arc<Broker>,
+fn search_firing(
+    schedules: &Arc<Schedules>,
     sender: BrokerId,
     request: SearchFiring,
 ) -> Step<SearchedFiring> {
-    let schedules = Arc::clone(&broker.background.schedules);
-    let holder = local_source(broker, sender, request.source);
+    let schedules = Arc::clone(schedules);
+    let holder = local_source(&schedules, sender, request.source);
     let searched = async move {
         let this = Arc::clone(&schedules);
         let work = move || fence_and_search(&this, &request, &holder).map_err(io::Error::other);
@@ -170,13 +171,13 @@ fn fence_and_search(
     Ok((partition, searched))
 }
 
-pub(super) fn release_holds(
-    broker: &Arc<Broker>,
+fn release_holds(
+    schedules: &Arc<Schedules>,
     _: BrokerId,
     request: ReleaseHolds,
 ) -> Step<Vec<bool>> {
     let release = |LeasedHold { target, token }: &LeasedHold| {
-        let found = broker.partitions.find_by_id(target.topic_id, target.index);
+        let found = schedules.partitions.find_by_id(target.topic_id, target.index);
         let Lookup::Open(partition) = found else { return false };
         partition.release_firing_hold(request.source, token);
         true
@@ -185,9 +186,9 @@ pub(super) fn release_holds(
 }
 
 /// The schedule partition, if its scheduler on this broker has sent the request.
-fn local_source(broker: &Broker, sender: BrokerId, source: PartitionRef) -> Weak<Partition> {
-    match broker.partitions.find_by_id(source.topic_id, source.index) {
-        Lookup::Open(partition) if sender == broker.settings.node_id => Arc::downgrade(&partition),
+fn local_source(schedules: &Schedules, sender: BrokerId, source: PartitionRef) -> Weak<Partition> {
+    match schedules.partitions.find_by_id(source.topic_id, source.index) {
+        Lookup::Open(partition) if sender == schedules.node_id => Arc::downgrade(&partition),
         _ => Weak::new(),
     }
 }

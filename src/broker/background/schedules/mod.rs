@@ -21,7 +21,7 @@ mod firing;
 mod handlers;
 mod in_doubt;
 mod leaders;
-mod messages;
+pub(crate) mod messages;
 mod opening;
 pub(crate) mod pending_ids;
 pub(crate) mod progress;
@@ -43,21 +43,22 @@ use highwater_config::Delivery;
 use highwater_env::{self as env, ByteBudget, Clock, Env, Shutdown, descriptor_limit};
 use highwater_metadata::{ConfigResource, MetadataStore, Topic};
 use highwater_observe::{Health, LogInterval, warn};
-use highwater_types::{Offset, TopicPartition};
+use highwater_types::{BrokerId, Offset, TopicPartition};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
-pub(crate) use self::handlers::add_routes;
+use crate::background::Schedulers;
 use crate::context::Context;
 use crate::delivery_context::{DeliveryContext, Recovering};
 use crate::partition::Partition;
+use crate::persistence::Persistence;
 use crate::registry::{Lookup, OpenPartitionError, PartitionRegistry, Readable};
 use crate::router::{PartitionRef, Router};
 use crate::step::off_thread;
 
 /// The most threads of the blocking pool that fire records, and that write checkpoints. The others
 /// stay free for producers.
-const FIRING_THREADS_MAX: usize = 4;
+pub(crate) const FIRING_THREADS_MAX: usize = 4;
 const CHECKPOINT_THREADS_MAX: usize = 2;
 
 /// The pause after an error.
@@ -68,14 +69,16 @@ const DESCRIPTOR_FRACTION: usize = 16;
 
 /// The schedulers of all partitions.
 #[derive(Debug)]
-pub(super) struct Schedules {
+pub(crate) struct Schedules {
     env: Env,
+    node_id: BrokerId,
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
     context: Arc<DeliveryContext>,
     health: Arc<Health>,
     shutdown: Shutdown,
     router: Arc<Router>,
+    persistence: Arc<dyn Persistence>,
     /// By [`task_key`].
     tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
     /// The schedule partitions whose logs have failed to open, and are being retried.
@@ -84,7 +87,7 @@ pub(super) struct Schedules {
     unclaimed: Mutex<Option<Vec<Weak<Partition>>>>,
     /// Counts the files that the indexes keep open between two steps.
     descriptors: Arc<ByteBudget>,
-    firing_threads: Semaphore,
+    pub(crate) firing_threads: Semaphore,
     checkpoint_threads: Semaphore,
     /// Read-locked by all work that changes files, and write-locked by shutdown.
     working: RwLock<()>,
@@ -122,15 +125,17 @@ enum UnusableLog {
 struct SuspensionWarning(LogInterval<300>);
 
 impl Schedules {
-    pub(super) fn new(context: &Context) -> Arc<Self> {
+    pub(crate) fn new(context: &Context) -> Arc<Self> {
         Arc::new(Self {
             env: context.env.clone(),
+            node_id: context.settings.node_id,
             metadata: Arc::clone(&context.metadata),
             partitions: Arc::clone(&context.partitions),
             context: Arc::clone(&context.partitions.delivery_context),
             health: Arc::clone(&context.health),
             shutdown: context.shutdown.clone(),
             router: Arc::clone(&context.router),
+            persistence: Arc::clone(&context.persistence),
             tasks: Mutex::default(),
             unopened: Mutex::default(),
             unclaimed: Mutex::default(),
@@ -141,30 +146,6 @@ impl Schedules {
             checkpoint_threads: Semaphore::new(CHECKPOINT_THREADS_MAX),
             working: RwLock::default(),
         })
-    }
-
-    /// Starts the scheduler of an open partition, or wakes it.
-    pub(super) fn start_partition(self: &Arc<Self>, partition: &Weak<Partition>) {
-        if let Some(partition) = partition.upgrade() {
-            self.start(&partition, |_| {});
-        }
-    }
-
-    /// Waits until everything that is due has been fired, for at most `timeout`. Blocks.
-    pub(super) fn catch_up(self: &Arc<Self>, timeout: Duration) {
-        let (sender, all_idle) = mpsc::channel();
-        let stored = self.stored_partitions(&self.configured_topics());
-        let lookups = stored.into_iter().filter_map(|source| self.find_stored(source));
-        for partition in lookups.filter_map(|lookup| open(lookup).ok()) {
-            self.start(&partition, |mailbox| mailbox.idle.lock().push(sender.clone()));
-        }
-        drop(sender);
-        let _ = all_idle.recv_timeout(timeout);
-    }
-
-    /// Waits for the work in progress. Shutdown must have been requested. Blocks.
-    pub(super) fn close(&self) {
-        drop(self.working.write());
     }
 
     fn configured_topics(&self) -> Vec<Arc<Topic>> {
@@ -244,6 +225,41 @@ impl Schedules {
     }
 }
 
+impl Schedulers for Schedules {
+    fn start_all(self: Arc<Self>) {
+        self.open_topics(&self.configured_topics());
+    }
+
+    fn start_topics(self: Arc<Self>, topics: &[Arc<Topic>]) {
+        self.open_topics(topics);
+    }
+
+    fn start_partition(self: Arc<Self>, partition: &Weak<Partition>) {
+        if let Some(partition) = partition.upgrade() {
+            self.start(&partition, |_| {});
+        }
+    }
+
+    fn review_hold(self: Arc<Self>, partition: Weak<Partition>) {
+        self.add_unclaimed(partition);
+    }
+
+    fn catch_up(self: Arc<Self>, timeout: Duration) {
+        let (sender, all_idle) = mpsc::channel();
+        let stored = self.stored_partitions(&self.configured_topics());
+        let lookups = stored.into_iter().filter_map(|source| self.find_stored(source));
+        for partition in lookups.filter_map(|lookup| open(lookup).ok()) {
+            self.start(&partition, |mailbox| mailbox.idle.lock().push(sender.clone()));
+        }
+        drop(sender);
+        let _ = all_idle.recv_timeout(timeout);
+    }
+
+    fn close(&self) {
+        drop(self.working.write());
+    }
+}
+
 /// The address of a partition, which its task keeps alive. A partition that returns to this broker
 /// is a new one, and may need its task before the previous one has ended.
 fn task_key(partition: &Partition) -> usize {
@@ -282,6 +298,3 @@ fn open(lookup: Lookup) -> Result<Arc<Partition>, UnusableLog> {
     };
     if partition.is_offline() { Err(UnusableLog::Offline(partition.name())) } else { Ok(partition) }
 }
-
-#[cfg(test)]
-mod tests;

@@ -17,14 +17,9 @@ use crate::router::PartitionRef;
 use crate::step::off_thread;
 
 impl Schedules {
-    /// Starts the schedulers of all schedule topics.
-    pub(in crate::background) fn start_all(self: &Arc<Self>) {
-        self.start_topics(&self.configured_topics());
-    }
-
     /// Starts the schedulers of the schedule topics among `topics`. Their logs are opened in the
     /// background; a partition without a log gets its scheduler when the log is created.
-    pub(in crate::background) fn start_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
+    pub(super) fn open_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
         for source in self.stored_partitions(topics) {
             let recovering = self.context.begin_recovery();
             // Detached: it ends when the log is open or gone, or at shutdown.

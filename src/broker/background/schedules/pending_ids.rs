@@ -19,7 +19,7 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, PartitionIndex};
 use tokio::runtime::Handle;
 
-use crate::Broker;
+use super::Schedules;
 use crate::partition::Partition;
 use crate::peers::PeerRequest;
 use crate::router::PartitionRef;
@@ -42,8 +42,8 @@ impl PeerRequest for FindPendingIds {
 }
 
 /// Returns `None` if that is unknown, because a partition cannot be read. Blocks.
-pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
-    let image = broker.metadata.image();
+pub(crate) fn has_pending_ids(schedules: &Schedules, topic: &Topic) -> Option<bool> {
+    let image = schedules.metadata.image();
     let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
     if !may_have_schedules(&overrides) {
         return Some(false);
@@ -51,35 +51,36 @@ pub(crate) fn has_pending_ids(broker: &Broker, topic: &Topic) -> Option<bool> {
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
     let partitions = indexes.map(|index| PartitionRef { topic_id: topic.id, index });
     let is_local = |partition: &PartitionRef| {
-        topic.partition(partition.index).is_some_and(|state| broker.router.leads(&image, state))
+        topic.partition(partition.index).is_some_and(|state| schedules.router.leads(&image, state))
     };
     let (local, remote): (Vec<_>, Vec<_>) = partitions.partition(is_local);
     // An embedder may call this on an async thread, or without a runtime.
-    let mut found: Vec<_> = local.into_iter().map(|partition| search(broker, partition)).collect();
+    let mut found: Vec<_> =
+        local.into_iter().map(|partition| search(schedules, partition)).collect();
     if !remote.is_empty() {
         let items = remote.into_iter().map(|partition| (partition, partition)).collect();
         let request = |partitions| FindPendingIds { partitions };
         let results = Handle::current()
-            .block_on(async { broker.router.call_leaders(&image, items, request).await });
+            .block_on(async { schedules.router.call_leaders(&image, items, request).await });
         found.extend(results.into_iter().map(|result| Some(result.ok()??.exist)));
     }
     if found.contains(&Some(true)) { Some(true) } else { (!found.contains(&None)).then_some(false) }
 }
 
 pub(super) fn find_pending_ids(
-    broker: &Arc<Broker>,
+    schedules: &Arc<Schedules>,
     _: BrokerId,
     request: FindPendingIds,
 ) -> Step<Vec<Option<PendingIds>>> {
-    let broker = Arc::clone(broker);
+    let schedules = Arc::clone(schedules);
     Step::later(off_thread(move || {
-        let find = |partition| search(&broker, partition).map(|exist| PendingIds { exist });
+        let find = |partition| search(&schedules, partition).map(|exist| PendingIds { exist });
         request.partitions.into_iter().map(find).collect()
     }))
 }
 
-fn search(broker: &Broker, partition: PartitionRef) -> Option<bool> {
-    let found = broker.partitions.find_by_id(partition.topic_id, partition.index);
+fn search(schedules: &Schedules, partition: PartitionRef) -> Option<bool> {
+    let found = schedules.partitions.find_by_id(partition.topic_id, partition.index);
     let Some(log) = found.open_existing().ok()? else { return Some(false) };
     let found = search_log(&log).inspect_err(|error| {
         debug!(partition = %log.name(), %error, "failed to search for pending schedule ids");

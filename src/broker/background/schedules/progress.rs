@@ -5,8 +5,7 @@ use std::sync::Arc;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Offset};
 
-use super::SourceLog;
-use crate::Broker;
+use super::{Schedules, SourceLog};
 use crate::peers::PeerRequest;
 use crate::router::PartitionRef;
 use crate::step::Step;
@@ -32,8 +31,8 @@ impl PeerRequest for DescribeSchedules {
 
 impl PendingSchedules {
     /// Returns `None` if the partition has no scheduler on this broker that is ready.
-    fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
-        let SourceLog::Open(log) = broker.background.schedules.find_source(partition)? else {
+    fn of(schedules: &Schedules, partition: PartitionRef) -> Option<Self> {
+        let SourceLog::Open(log) = schedules.find_source(partition)? else {
             return Some(Self { first_offset: Offset::ZERO, count: 0 });
         };
         let progress = log.schedule_progress()?;
@@ -42,7 +41,7 @@ impl PendingSchedules {
 }
 
 pub(super) fn describe_schedules(
-    broker: &Arc<Broker>,
+    schedules: &Arc<Schedules>,
     _: BrokerId,
     request: DescribeSchedules,
 ) -> Step<Vec<Option<PendingSchedules>>> {
@@ -50,7 +49,7 @@ pub(super) fn describe_schedules(
         request
             .partitions
             .iter()
-            .map(|partition| PendingSchedules::of(broker, *partition))
+            .map(|partition| PendingSchedules::of(schedules, *partition))
             .collect(),
     )
 }

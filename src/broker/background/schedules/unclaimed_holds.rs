@@ -17,7 +17,6 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, PartitionIndex, TopicPartition};
 
 use super::{Schedules, SourceLog, sync_to};
-use crate::Broker;
 use crate::partition::Partition;
 use crate::peers::PeerRequest;
 use crate::router::PartitionRef;
@@ -48,7 +47,7 @@ impl PeerRequest for FindTargetsInDoubt {
 
 impl Schedules {
     /// Ends the unclaimed hold of `partition` as soon as that is safe.
-    pub(in crate::background) fn review_hold(self: &Arc<Self>, partition: Weak<Partition>) {
+    pub(super) fn add_unclaimed(self: &Arc<Self>, partition: Weak<Partition>) {
         let mut added = self.unclaimed.lock();
         if added.is_none() {
             let this = Arc::clone(self);
@@ -142,11 +141,11 @@ impl Schedules {
 }
 
 pub(super) fn find_targets_in_doubt(
-    broker: &Arc<Broker>,
+    schedules: &Arc<Schedules>,
     _: BrokerId,
     request: FindTargetsInDoubt,
 ) -> Step<Vec<Option<TargetsInDoubt>>> {
-    let schedules = Arc::clone(&broker.background.schedules);
+    let schedules = Arc::clone(schedules);
     Step::later(async move {
         let find = async |source| {
             let found = schedules.targets_in_doubt_of(source);

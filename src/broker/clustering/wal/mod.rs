@@ -45,7 +45,7 @@ const MOVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The write-ahead log of one incarnation.
 #[derive(Debug)]
-pub(super) struct Wal {
+pub(crate) struct Wal {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) queue: WalQueue,
     pub(super) attachment: Attachment,
@@ -63,7 +63,7 @@ pub(super) struct Wal {
 
 impl Wal {
     /// Changes are queued until [`Self::start`].
-    pub(super) fn new(
+    pub(crate) fn new(
         incarnation: Arc<Incarnation>,
         store: Arc<Store>,
         settings: WalSettings,
@@ -201,7 +201,7 @@ impl Wal {
 /// Stops the write-ahead log when it is dropped: by a thread that ends or panics, or by a broker
 /// that was not closed.
 #[derive(Debug)]
-pub(crate) struct StopOnDrop(pub(super) Arc<Wal>);
+pub(super) struct StopOnDrop(pub(super) Arc<Wal>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {

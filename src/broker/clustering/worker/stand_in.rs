@@ -11,13 +11,12 @@ use highwater_storage::remote::wal::WalId;
 use super::Worker;
 use super::plan::{Adoptions, failovers};
 use crate::clustering::messages::StandIn;
-use crate::clustering::wal::StopOnDrop;
+use crate::clustering::wal::Wal;
 use crate::peers::Routes;
 use crate::step::Step;
 
-pub(in crate::clustering) fn add_routes(routes: &mut Routes) {
-    routes.add(|broker, sender, StandIn { source_wal }| {
-        let StopOnDrop(wal) = broker.wal.get().expect("a broker joins before it serves requests");
+pub(in crate::clustering) fn add_routes(routes: &mut Routes, wal: &Arc<Wal>) {
+    routes.add(wal, |wal, sender, StandIn { source_wal }| {
         let is_attached = wal.attachment.is_attached();
         if is_attached {
             wal.stand_in_requests.lock().insert((sender, source_wal.into()));

@@ -177,7 +177,10 @@ impl Coordinators {
     }
 
     /// Appends the markers to the partitions that this broker leads in the given epochs.
-    pub(crate) fn serve_markers(&self, request: AppendMarkers) -> Step<Vec<MarkerOutcome>> {
+    pub(in crate::coordinators) fn serve_markers(
+        &self,
+        request: AppendMarkers,
+    ) -> Step<Vec<MarkerOutcome>> {
         let image = self.metadata.image();
         let target = |&MarkedPartition { topic, index, leader_epoch }: &MarkedPartition| {
             let topic = image.topic_by_id(topic)?;

@@ -93,7 +93,10 @@ impl Coordinators {
         views
     }
 
-    pub(crate) fn serve_outcomes(self: &Arc<Self>, request: FindOutcomes) -> Step<Vec<i8>> {
+    pub(in crate::coordinators) fn serve_outcomes(
+        self: &Arc<Self>,
+        request: FindOutcomes,
+    ) -> Step<Vec<i8>> {
         let queries: Option<_> = request.transactions.iter().map(OpenInPartition::parse).collect();
         let Some(queries) = queries else { return Step::Now(Vec::new()) };
         let code_of =

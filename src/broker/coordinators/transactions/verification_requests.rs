@@ -56,7 +56,7 @@ pub(super) fn verify_at(
 }
 
 impl Coordinators {
-    pub(crate) fn serve_verification(
+    pub(in crate::coordinators) fn serve_verification(
         self: &Arc<Self>,
         request: VerifyPartitions,
     ) -> Step<Vec<ErrorCode>> {

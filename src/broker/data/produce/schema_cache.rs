@@ -14,13 +14,13 @@ use highwater_env::{self as env, BytePermit, Clock, Pool};
 use highwater_metadata::Image;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_records::schema_id::{Guid, SchemaId};
-use highwater_types::Uuid;
 use highwater_types::wire::wire_structs;
+use highwater_types::{BrokerId, Uuid};
 use parking_lot::Mutex;
 
 use super::schemas::Registration;
-use crate::Broker;
 use crate::context::Context;
+use crate::data::DataPlane;
 use crate::peers::{PeerRequest, Routes};
 use crate::router::Router;
 use crate::step::Step;
@@ -90,46 +90,54 @@ impl PeerRequest for CallRegistry {
     type Response = Option<Bytes>;
 }
 
-pub(crate) fn add_schema_routes(routes: &mut Routes) {
-    routes.add(|broker, _, CallRegistry { body }| {
-        let registry = broker.data_plane.schema_ids.get();
-        let registry = registry.filter(|_| broker.partitions.is_controller());
-        registry.map_or(Step::Now(None), |registry| Step::Later(registry.serve(body)))
-    });
-    routes.add(|broker, _, LookUpSchemas { keys }| {
-        let look_up = |key: NumberKey| code_of(broker, SchemaId::Number(key.id), key.subject);
-        Step::Now(keys.into_iter().map(look_up).collect())
-    });
-    routes.add(|broker, _, LookUpGuids { keys }| {
-        let look_up =
-            |key: GuidKey| code_of(broker, SchemaId::Guid(Guid(key.guid.to_bytes())), key.subject);
-        Step::Now(keys.into_iter().map(look_up).collect())
-    });
-    routes.add(|broker, _, ForgetSchemas {}| {
-        broker.data_plane.schema_cache.iter().for_each(|cache| cache.state.lock().clear());
-        Step::Now(true)
-    });
-}
+impl DataPlane {
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, |this, _, CallRegistry { body }| match this.schema_ids.get() {
+            Some(registry) if this.partitions.is_controller() => Step::Later(registry.serve(body)),
+            _ => Step::Now(None),
+        });
+        routes.add(self, |this, _, LookUpSchemas { keys }| {
+            let keys = keys.into_iter().map(|key| (SchemaId::Number(key.id), key.subject));
+            Step::Now(this.registration_codes(keys))
+        });
+        routes.add(self, |this, _, LookUpGuids { keys }| {
+            let keys = keys
+                .into_iter()
+                .map(|key| (SchemaId::Guid(Guid(key.guid.to_bytes())), key.subject));
+            Step::Now(this.registration_codes(keys))
+        });
+        routes.add(self, |this, _, ForgetSchemas {}| {
+            this.schema_cache.iter().for_each(|cache| cache.state.lock().clear());
+            Step::Now(true)
+        });
+    }
 
-/// Returns once no broker can accept an id that it has cached before.
-pub(crate) async fn forget_schemas(broker: &Broker) {
-    let Some(cache) = &broker.data_plane.schema_cache else { return };
-    let is_live = |id| broker.metadata.image().broker(id).is_some_and(|found| !found.fenced);
-    let empty_cache_of = |id| async move {
-        while is_live(id) && broker.router.call(id, ForgetSchemas {}).await.is_err() {
+    /// Returns once no broker can accept an id that it has cached before.
+    pub(crate) async fn forget_schemas(&self) {
+        let Some(cache) = &self.schema_cache else { return };
+        let brokers = Vec::from_iter(self.metadata.image().brokers.keys().copied());
+        let emptied = join_all(brokers.into_iter().map(|id| self.empty_cache_of(id, cache)));
+        let _ = cache.clock.timeout(AGE_MAX, emptied).await;
+    }
+
+    async fn empty_cache_of(&self, id: BrokerId, cache: &SchemaCache) {
+        while self.metadata.image().broker(id).is_some_and(|broker| !broker.fenced)
+            && cache.router.call(id, ForgetSchemas {}).await.is_err()
+        {
             cache.clock.sleep(RETRY_BACKOFF).await;
         }
-    };
-    let brokers = Vec::from_iter(broker.metadata.image().brokers.keys().copied());
-    let _ = cache.clock.timeout(AGE_MAX, join_all(brokers.into_iter().map(empty_cache_of))).await;
-}
+    }
 
-fn code_of(broker: &Broker, id: SchemaId, subject: Option<String>) -> i8 {
-    let registration = match broker.partitions.is_controller() {
-        true => Registration::of(&broker.data_plane, id, subject.as_deref()),
-        false => Registration::NotLoaded,
-    };
-    registration as i8
+    fn registration_codes(
+        &self,
+        keys: impl Iterator<Item = (SchemaId, Option<String>)>,
+    ) -> Vec<i8> {
+        keys.map(|(id, subject)| match self.partitions.is_controller() {
+            true => Registration::of(self, id, subject.as_deref()) as i8,
+            false => Registration::NotLoaded as i8,
+        })
+        .collect()
+    }
 }
 
 #[derive(Debug)]

@@ -108,7 +108,7 @@ impl Session {
             let Some(topic) = topic.filter(|topic| count > topic.partitions.len()) else {
                 return true;
             };
-            let error = match has_pending_ids(self.broker(), topic) {
+            let error = match has_pending_ids(&self.broker().schedules, topic) {
                 Some(false) => return true,
                 Some(true) => GrowthError::PendingScheduleIds,
                 None => GrowthError::ScheduleUnavailable,

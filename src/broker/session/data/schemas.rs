@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::Lookup;
 use crate::admin::configs::BrokerConfigs;
-use crate::data::produce::{SchemaIds, forget_schemas};
+use crate::data::produce::SchemaIds;
 use crate::session::{Session, SessionFactory, TopicRef};
 
 /// How far the first partition of a topic has been written.
@@ -42,7 +42,7 @@ impl SessionFactory {
 impl Session {
     /// Makes the brokers look their schema ids up again. Only the registry calls this.
     pub async fn forget_schema_ids(&self) {
-        forget_schemas(self.broker()).await;
+        self.broker().data_plane.forget_schemas().await;
     }
 
     pub fn registry_settings(&self) -> RegistrySettings {

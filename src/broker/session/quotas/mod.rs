@@ -28,7 +28,7 @@ impl Session {
         mode: Mode,
     ) -> Result<BTreeMap<EntityParts<'a>, Result<(), QuotaChangeError>>, Denied> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
-        let _changes = self.broker().lock_changes();
+        let _changes = self.broker().admin.lock_changes();
         let planned = self.broker().metadata.image().plan_quota_changes(changes);
         let records: Vec<_> = planned.values().flatten().flatten().cloned().collect();
         let written = match records.len() {

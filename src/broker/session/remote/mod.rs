@@ -21,27 +21,28 @@ mod producers;
 mod route;
 mod streams;
 
+use std::sync::Arc;
+
 pub use self::configs::RemoteConfigError;
 use self::route::LeaderRequest;
 use super::Session;
+use crate::Broker;
 use crate::peers::Routes;
 use crate::router::Reach;
 
-pub(crate) fn add_routes(routes: &mut Routes) {
-    routes.add(LeaderRequest::<produce::Append>::handle);
-    routes.add(LeaderRequest::<durability::AwaitDurable>::handle);
-    routes.add(LeaderRequest::<fetch::ReadRecords>::handle);
-    routes.add(LeaderRequest::<offsets::FindOffsets>::handle);
-    routes.add(LeaderRequest::<offsets::DeleteBefore>::handle);
-    routes.add(LeaderRequest::<producers::ListProducers>::handle);
-    {
-        routes.add(LeaderRequest::<describe::DescribeLogs>::handle);
-        routes.add(LeaderRequest::<describe::FindSequence>::handle);
-        routes.add(configs::describe);
-        routes.add(configs::alter);
-    }
-    routes.add(super::propagation::serve);
-    super::activity::add_routes(routes);
+pub(crate) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
+    routes.add(broker, LeaderRequest::<produce::Append>::handle);
+    routes.add(broker, LeaderRequest::<durability::AwaitDurable>::handle);
+    routes.add(broker, LeaderRequest::<fetch::ReadRecords>::handle);
+    routes.add(broker, LeaderRequest::<offsets::FindOffsets>::handle);
+    routes.add(broker, LeaderRequest::<offsets::DeleteBefore>::handle);
+    routes.add(broker, LeaderRequest::<producers::ListProducers>::handle);
+    routes.add(broker, LeaderRequest::<describe::DescribeLogs>::handle);
+    routes.add(broker, LeaderRequest::<describe::FindSequence>::handle);
+    routes.add(broker, configs::describe);
+    routes.add(broker, configs::alter);
+    routes.add(broker, super::propagation::serve);
+    super::activity::add_routes(routes, broker);
 }
 
 impl Session {

@@ -19,6 +19,7 @@ use super::messages::{
     CountRecords, CountedRecords, Failure, PartitionRequest, PartitionResponse, ReleaseRecords,
     ServeFailures, ServeMember, ServedMember, WatchRecords, WatchedRecords,
 };
+use crate::peers::Routes;
 use crate::share::fetch::Fetcher;
 use crate::share::load::stored_record_states;
 use crate::share::request::MEMBER_ID_CHARS_MAX;
@@ -43,8 +44,16 @@ const ANY_RECORD: ShareFetchLimits = ShareFetchLimits {
 };
 
 impl ShareDelivery {
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, Self::serve_member);
+        routes.add(self, Self::serve_failures);
+        routes.add(self, |this, sender, request| this.serve_release(sender, request));
+        routes.add(self, |this, _, request| this.serve_watch(request));
+        routes.add(self, |this, _, request| this.serve_count(request));
+    }
+
     /// Applies the acknowledgements before it returns. The sender has checked the rights.
-    pub(crate) fn serve_member(
+    fn serve_member(
         self: &Arc<Self>,
         sender: BrokerId,
         request: ServeMember,
@@ -52,7 +61,7 @@ impl ShareDelivery {
         self.serve_failures(sender, ServeFailures { request, failures: Vec::new() })
     }
 
-    pub(crate) fn serve_failures(
+    fn serve_failures(
         self: &Arc<Self>,
         sender: BrokerId,
         ServeFailures { request, failures }: ServeFailures,
@@ -96,7 +105,7 @@ impl ShareDelivery {
         })
     }
 
-    pub(crate) fn serve_watch(self: &Arc<Self>, request: WatchRecords) -> Step<WatchedRecords> {
+    fn serve_watch(self: &Arc<Self>, request: WatchRecords) -> Step<WatchedRecords> {
         let failure = |(id, error)| Failure { id, error: Some(error) };
         let session = match self.session_for(&request.group, "", &request.partitions) {
             Ok(session) => session,
@@ -114,15 +123,12 @@ impl ShareDelivery {
         })
     }
 
-    pub(crate) fn serve_release(&self, sender: BrokerId, request: ReleaseRecords) -> Step<bool> {
+    fn serve_release(&self, sender: BrokerId, request: ReleaseRecords) -> Step<bool> {
         let found = self.find_group(&request.group).zip(self.holder(sender, &request.member));
         Step::Now(found.map(|(group, holder)| group.release_member(&holder)).is_some())
     }
 
-    pub(crate) fn serve_count(
-        self: &Arc<Self>,
-        request: CountRecords,
-    ) -> Step<Vec<CountedRecords>> {
+    fn serve_count(self: &Arc<Self>, request: CountRecords) -> Step<Vec<CountedRecords>> {
         let group = self.find_or_add_group(&request.group);
         let count = move |id| {
             let group = Arc::clone(&group);

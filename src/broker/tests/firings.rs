@@ -6,17 +6,18 @@ use highwater_config::BrokerSettings;
 use highwater_env::{Clock, Env, ManualClock};
 use highwater_log::schedule::headers::PROVENANCE;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
-use highwater_types::{BrokerId, Offset, PartitionIndex, Timestamp, Uuid};
+use highwater_types::{Offset, PartitionIndex, Timestamp, Uuid};
 use tempfile::TempDir;
 
-use super::handlers::{append_firings, begin_firings, release_holds, search_firing};
-use super::messages::*;
-use super::{FIRING_THREADS_MAX, open};
 use crate::Broker;
-use crate::partition::FiringToken;
+use crate::background::schedules::FIRING_THREADS_MAX;
+use crate::background::schedules::messages::*;
+use crate::partition::{FiringToken, Partition};
+use crate::peers::PeerRequest;
+use crate::registry::Lookup;
 use crate::router::PartitionRef;
 
-const SENDER: BrokerId = BrokerId::new(2);
+/// A schedule partition that is not on this broker.
 const SOURCE: PartitionRef = PartitionRef { topic_id: Uuid::ZERO, index: PartitionIndex::new(0) };
 
 /// The leader of a target, into which offset 7 of `timers-0` is fired.
@@ -33,16 +34,20 @@ impl Leader {
 
     fn start_in(env: Env) -> Self {
         let directory = TempDir::new().unwrap();
-        let broker = crate::test_broker::open_in(env, directory.path(), BrokerSettings::default());
+        let broker = super::open_in(env, directory.path(), BrokerSettings::default());
         broker.admin().create_missing_topic("out", &[]).unwrap();
         let topic_id = broker.metadata.image().topic("out").unwrap().id;
         let target = PartitionRef { topic_id, index: PartitionIndex::new(0) };
         Self { broker, target, _directory: directory }
     }
 
+    async fn call<R: PeerRequest>(&self, request: R) -> R::Response {
+        self.broker.router.call(self.broker.settings.node_id, request).await.unwrap()
+    }
+
     async fn begin(&self) -> FiringToken {
         let request = BeginFirings { source: SOURCE, targets: vec![self.target] };
-        begin_firings(&self.broker, SENDER, request).finish().await.remove(0).token
+        self.call(request).await.remove(0).token
     }
 
     /// Returns true if the record was appended.
@@ -53,8 +58,7 @@ impl Leader {
         batch.append_with_headers(Timestamp::new(1), None, None, headers.collect::<Vec<_>>());
         let batches = vec![batch.build().unwrap().into()];
         let firings = vec![FiringBatches { target: self.target, token: token.clone(), batches }];
-        let step = append_firings(&self.broker, SENDER, AppendFirings { source: SOURCE, firings });
-        step.finish().await.remove(0).error.is_none()
+        self.call(AppendFirings { source: SOURCE, firings }).await.remove(0).error.is_none()
     }
 
     async fn search(&self) -> SearchedFiring {
@@ -65,7 +69,7 @@ impl Leader {
             from: Offset::ZERO,
             records: vec![Offset::new(7)],
         };
-        let searched = search_firing(&self.broker, SENDER, request).finish().await;
+        let searched = self.call(request).await;
         assert_eq!(searched.error, None);
         searched
     }
@@ -75,8 +79,16 @@ impl Leader {
         let target = self.target;
         let broker = &self.broker;
         let holds = vec![LeasedHold { target, token }];
-        release_holds(broker, SENDER, ReleaseHolds { source: SOURCE, holds }).finish().await;
-        open(broker.partitions.find_by_id(target.topic_id, target.index)).unwrap().first_held()
+        self.call(ReleaseHolds { source: SOURCE, holds }).await;
+        open(broker.partitions.find_by_id(target.topic_id, target.index)).first_held()
+    }
+}
+
+fn open(lookup: Lookup) -> Arc<Partition> {
+    match lookup {
+        Lookup::Open(partition) => partition,
+        Lookup::Closed(closed) => closed.ensure_open().unwrap(),
+        Lookup::Unknown => panic!("the partition does not exist"),
     }
 }
 
@@ -113,7 +125,7 @@ async fn only_the_hold_of_a_source_on_another_broker_ends_after_its_lease() {
     let broker = &leader.broker;
     let schedule = [("highwater.delivery.mode", "schedule")];
     broker.admin().create_missing_topic("timers", &schedule).unwrap();
-    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0))).unwrap();
+    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0)));
     let target = find("out");
     let timers = find("timers");
     let local = PartitionRef { topic_id: timers.topic().id, index: timers.index() };
@@ -131,10 +143,10 @@ async fn a_hold_outlasts_its_lease_until_every_schedule_partition_has_responded(
     let leader =
         Leader::start_in(Env { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Env::system() });
     let broker = &leader.broker;
-    let schedules = &broker.background.schedules;
+    let schedules = &broker.schedules;
     let schedule = [("highwater.delivery.mode", "schedule")];
     broker.admin().create_missing_topic("timers", &schedule).unwrap();
-    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0))).unwrap();
+    let find = |name| open(broker.partitions.find_by_name(name, PartitionIndex::new(0)));
     let target = find("out");
     // Without a thread, no scheduler responds.
     let threads = schedules.firing_threads.acquire_many(FIRING_THREADS_MAX as u32).await;

@@ -21,7 +21,7 @@ use crate::registry::Lookup;
 use crate::step::{Step, off_thread};
 
 /// A request's own timeout is for the sync, and may be zero.
-const WAIT_MIN: Duration = Duration::from_secs(5);
+pub(crate) const WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// Only an ACL for all topics allows writing to this name.
 const ANY_TOPIC: &str = "*";
@@ -135,6 +135,3 @@ fn check_rights(
 fn is_unchecked(append: &AppendResult) -> bool {
     matches!(append, Err(ProduceError::Unchecked(Unchecked::Removals)))
 }
-
-#[cfg(test)]
-mod tests;

@@ -13,8 +13,9 @@ use highwater_storage::remote::StoreError;
 use highwater_storage::remote::wal::{LogId, Section, SummaryId, SummaryWriter};
 use highwater_types::Offset;
 
-use super::summary::write_logs;
 use crate::Broker;
+use crate::background::Schedulers;
+use crate::clustering::write_logs;
 use crate::partition::Partition;
 
 /// Coordinators and schedulers finish what they had begun, which may change logs for a moment.
@@ -76,7 +77,7 @@ impl Broker {
         self.coordinators.stop_transactions();
         self.coordinators.stop_share_state();
         let storage = self.partitions.remote_storage().ok_or(StoreError::NotConfigured)?;
-        self.background.stop_schedules();
+        self.schedules.close();
         let upload = |partition: Arc<Partition>| {
             let bytes = partition.offsets().view.export_bytes();
             let uploaded = self.upload_all(&partition).map(|()| progress(bytes));

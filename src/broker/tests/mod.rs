@@ -1,4 +1,7 @@
-//! Opens a broker without listeners, for the unit tests of this crate.
+//! Tests of components that need a whole broker, which is opened without listeners.
+
+mod firings;
+mod removals;
 
 use std::path::Path;
 use std::sync::Arc;

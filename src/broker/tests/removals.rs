@@ -1,7 +1,7 @@
 //! A request that times out at each stage of the scheduler's work on its batch.
 
-use std::sync::atomic::AtomicUsize;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, ManualClock};
@@ -11,9 +11,9 @@ use highwater_types::{PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::*;
 use crate::data::produce::WriteRights;
-use crate::{Acks, Broker};
+use crate::data::produce::removals::WAIT_MIN;
+use crate::{Acks, Broker, Lookup, Produce, ProduceBatch, ProduceError, Produced, Step, Unchecked};
 
 const NOW: Timestamp = Timestamp::new(1_800_000_000_000);
 
@@ -67,7 +67,7 @@ async fn time_out_during(check: usize) -> (ProduceError, bool) {
     let directory = tempfile::tempdir().unwrap();
     let clock = Arc::new(ManualClock::with_timers(NOW));
     let env = Env { clock: clock.clone(), ..Env::system() };
-    let broker = crate::test_broker::open_in(env, directory.path(), BrokerSettings::default());
+    let broker = super::open_in(env, directory.path(), BrokerSettings::default());
     let admin = broker.admin();
     admin.create_missing_topic("out", &[]).unwrap();
     admin.create_missing_topic("timers", &[("highwater.delivery.mode", "schedule")]).unwrap();
