@@ -3,12 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_broker_partitions::partition::Partition;
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_log::tiering::LogOwner;
 use highwater_log::{BatchQuery, Isolation, ReadLimit};
 use highwater_types::{BrokerId, Offset, PartitionIndex};
 
-use crate::partition::Partition;
 use crate::{Broker, GroupLag, PartitionLag, SharePartitionLag};
 
 const READ_BYTES: usize = 1 << 20;

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_operations::admin::Admin;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 
-use crate::admin::Admin;
 use crate::{BoxFuture, Broker, OpenTransactions};
 
 impl Broker {

@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
+use highwater_broker_operations::admin::MirrorRules;
 use highwater_observe::MirrorMetrics;
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex};
 use tokio::sync::{mpsc, oneshot};
-
-use crate::admin::MirrorRules;
 
 #[derive(Debug)]
 pub struct MirrorLink {

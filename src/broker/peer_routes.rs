@@ -11,8 +11,9 @@
 
 use std::sync::Arc;
 
+use highwater_broker_peers::Routes;
+
 use super::Broker;
-use super::peers::Routes;
 use super::session::add_gateway_routes;
 
 pub(super) fn routes(broker: &Arc<Broker>) -> Routes {

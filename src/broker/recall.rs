@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use highwater_broker_partitions::partition::Partition;
+use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_config::is_tiering_config;
 use highwater_log::tiering::TierError;
 use highwater_metadata::{ChangeError, ConfigChange, ConfigResource};
@@ -10,8 +12,6 @@ use highwater_storage::remote::StoreError;
 use highwater_types::{PartitionIndex, TopicName};
 
 use super::Broker;
-use super::partition::Partition;
-use super::registry::{Lookup, OpenPartitionError};
 
 /// Why a topic was not recalled completely. It stays tiered, with all of its records.
 #[derive(Debug, thiserror::Error)]

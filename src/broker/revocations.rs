@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_broker_partitions::context::Context;
 use highwater_config::Layers;
 use highwater_env::Shutdown;
 use highwater_metadata::{Image, MetadataStore};
 use highwater_security::sasl::StoredCredential;
 use parking_lot::Mutex;
-
-use crate::context::Context;
 
 /// One signal for each stored credential that has been used to log in. The size limits of the
 /// metadata bound their number.

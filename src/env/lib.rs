@@ -30,6 +30,7 @@ mod process;
 mod random;
 mod shutdown;
 mod standard_output;
+mod step;
 mod tasks;
 mod thread_safe;
 mod thread_time;
@@ -72,6 +73,7 @@ pub use process::{host_name, raise_descriptor_limit, variable, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
 pub use shutdown::Shutdown;
 pub use standard_output::is_standard_output_redirected_to_file;
+pub use step::{BoxFuture, Step, off_thread, poll_off_thread};
 pub use tasks::map_parallel;
 pub use tasks::{
     block_on, lower_thread_priority, spawn, spawn_blocking, spawn_blocking_boxed, spawn_thread,

@@ -4,13 +4,29 @@
 //! module path, `highwater_log::recovery`, so these macros turn the underscores in the name of the
 //! crate into `::` at compile time.
 
-/// Returns the length of the target for a module path.
-pub const fn target_len(module_path: &str) -> usize {
+/// These crates log as modules of the broker, as in `highwater::broker::partition`.
+const BROKER_CORE: [&str; 2] = ["highwater_broker_partitions", "highwater_broker_operations"];
+
+/// Returns the name of the crate as the target has it, and the rest of the path.
+const fn split(module_path: &str) -> (&[u8], &[u8]) {
     let path = module_path.as_bytes();
-    let mut len = path.len();
     let mut at = 0;
     while at < path.len() && path[at] != b':' {
-        len += (path[at] == b'_') as usize;
+        at += 1;
+    }
+    let (name, rest) = path.split_at(at);
+    let is_core = name.eq_ignore_ascii_case(BROKER_CORE[0].as_bytes())
+        || name.eq_ignore_ascii_case(BROKER_CORE[1].as_bytes());
+    (if is_core { b"highwater_broker" } else { name }, rest)
+}
+
+/// Returns the length of the target for a module path.
+pub const fn target_len(module_path: &str) -> usize {
+    let (name, rest) = split(module_path);
+    let mut len = name.len() + rest.len();
+    let mut at = 0;
+    while at < name.len() {
+        len += (name[at] == b'_') as usize;
         at += 1;
     }
     len
@@ -18,21 +34,20 @@ pub const fn target_len(module_path: &str) -> usize {
 
 /// Returns the target for a module path. `LEN` must be its [`target_len`].
 pub const fn target_bytes<const LEN: usize>(module_path: &str) -> [u8; LEN] {
-    let path = module_path.as_bytes();
+    let (name, rest) = split(module_path);
     let mut target = [b':'; LEN];
     let mut from = 0;
     let mut to = 0;
-    let mut is_crate_name = true;
-    while from < path.len() {
-        is_crate_name &= path[from] != b':';
-        if is_crate_name && path[from] == b'_' {
+    while from < name.len() {
+        if name[from] == b'_' {
             to += 2;
         } else {
-            target[to] = path[from];
+            target[to] = name[from];
             to += 1;
         }
         from += 1;
     }
+    target.split_at_mut(to).1.copy_from_slice(rest);
     target
 }
 
@@ -93,5 +108,12 @@ mod tests {
         let target: [u8; target_len(PATH)] = target_bytes(PATH);
         assert_eq!(target_str(&target), "highwater::gateway::rest::dead_letters");
         assert_eq!(target!(), "highwater::observe::events::tests");
+    }
+
+    #[test]
+    fn the_core_of_the_broker_logs_as_its_modules() {
+        const PATH: &str = "highwater_broker_partitions::log_dir::space";
+        let target: [u8; target_len(PATH)] = target_bytes(PATH);
+        assert_eq!(target_str(&target), "highwater::broker::log_dir::space");
     }
 }

@@ -139,11 +139,14 @@ mod tests {
 
     #[test]
     fn every_logger_is_a_module() {
+        let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
         for logger in MODULES {
             let path = logger.replacen("highwater", "src", 1).replace('.', "/");
-            let path =
-                std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join(path);
-            assert!(path.exists() || path.with_extension("rs").exists(), "{logger}");
+            let mut paths = ["broker/", "broker/partitions/", "broker/operations/"]
+                .into_iter()
+                .map(|folder| root.join(path.replace("broker/", folder)));
+            let exists = paths.any(|path| path.exists() || path.with_extension("rs").exists());
+            assert!(exists, "{logger}");
         }
     }
 }

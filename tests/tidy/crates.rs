@@ -14,6 +14,10 @@ use crate::source::Tree;
 pub(crate) const ROOT: &str = "";
 
 const BASE: &[&str] = &["types", "env", "config", "observe"];
+const ENGINE: &[&str] = &["security", "storage", "records", "log", "metadata", "coordinator"];
+const PARTITIONS: &[&str] = &["broker/peers", "broker/partitions"];
+const COMPONENTS: &[&str] =
+    &["broker/operations", "broker/queues", "broker/schedules", "broker/cluster"];
 /// What every front end may depend on, besides the base. It does not include `storage`.
 const CORE: &[&str] = &["security", "records", "log", "metadata", "coordinator", "broker"];
 const BELOW_ROUTES: &[&str] = &["monitoring", "gateway/schema", "gateway/service"];
@@ -33,7 +37,13 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("metadata", &[BASE, &["security", "storage", "records"]]),
     ("coordinator", &[BASE, &["metadata"]]),
     ("layouts", &[BASE, &["coordinator"]]),
-    ("broker", &[BASE, &["security", "storage", "records", "log", "metadata", "coordinator"]]),
+    ("broker/peers", &[BASE, ENGINE]),
+    ("broker/partitions", &[BASE, ENGINE, &["broker/peers"]]),
+    ("broker/operations", &[BASE, ENGINE, PARTITIONS]),
+    ("broker/queues", &[BASE, ENGINE, PARTITIONS, &["broker/operations"]]),
+    ("broker/schedules", &[BASE, ENGINE, PARTITIONS]),
+    ("broker/cluster", &[BASE, ENGINE, PARTITIONS]),
+    ("broker", &[BASE, ENGINE, PARTITIONS, COMPONENTS]),
     ("kafka", &[BASE, CORE]),
     ("kafka/client", &[BASE, CORE, &["kafka"]]),
     ("mirror", &[BASE, CORE, &["kafka/client"]]),

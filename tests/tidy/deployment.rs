@@ -10,11 +10,11 @@ const CHECKED: &[&str] = &["src/broker/", "src/kafka/", "src/monitoring/", "src/
 
 /// The seams, what wires them together, and what exists only in a cluster.
 const CLUSTER_CODE: &[&str] = &[
-    "src/broker/clustering/",
-    "src/broker/deployment.rs",
+    "src/broker/cluster/",
+    "src/broker/lifecycle/joining.rs",
     "src/broker/lifecycle/startup.rs",
+    "src/broker/partitions/deployment.rs",
     "src/broker/peers/",
-    "src/broker/router.rs",
 ];
 
 const NAMES: &[&str] = &["is_in_cluster", "is_of_cluster", "Incarnation", "Peers", "Wal"];
@@ -48,6 +48,6 @@ fn only_cluster_code_asks_for_a_cluster() {
     let violations = |path, text| check(&Source::parse(path, text)).len();
     let question = "fn f(session: &Session) -> bool { session.is_in_cluster() }";
     assert_eq!(violations("src/kafka/apis/x.rs", question), 1);
-    assert_eq!(violations("src/broker/data/x.rs", "struct S(Option<Arc<Peers>>);"), 1);
+    assert_eq!(violations("src/broker/operations/data/x.rs", "struct S(Option<Arc<Peers>>);"), 1);
     assert_eq!(violations("src/broker/peers/x.rs", question), 0);
 }

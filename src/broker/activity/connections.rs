@@ -8,11 +8,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
+use highwater_broker_partitions::traffic::{Sampled, Traffic};
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Timestamp};
 use parking_lot::Mutex;
-
-use crate::traffic::{Sampled, Traffic};
 
 /// Each text that a client chooses is shortened to this many bytes.
 const TEXT_BYTES_MAX: usize = 200;

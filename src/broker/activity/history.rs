@@ -8,13 +8,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_partitions::traffic::{Load, Traffic};
 use highwater_env::{self as env, ByteBudget, BytePermit, Clock};
 use highwater_observe::{Counter, DurationHistogram, Metrics};
 use highwater_types::Timestamp;
 use highwater_types::wire::{Wire, wire_structs};
 
 use super::connections::ClientName;
-use crate::traffic::{Load, Traffic};
 
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MS: i64 = SAMPLE_INTERVAL.as_millis() as i64;

@@ -9,6 +9,8 @@ mod history;
 
 use std::sync::Arc;
 
+use highwater_broker_partitions::context::Context;
+pub use highwater_broker_partitions::traffic::{Load, Traffic};
 use highwater_env::Pool;
 use parking_lot::Mutex;
 
@@ -18,8 +20,6 @@ pub use self::connections::{
 };
 pub use self::history::{Busiest, Counters, Gauges, SAMPLE_INTERVAL, SPAN, Sample};
 pub(crate) use self::history::{BusiestList, History, until_next_sample};
-use crate::context::Context;
-pub use crate::traffic::{Load, Traffic};
 
 #[derive(Debug)]
 pub(crate) struct Activity {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use highwater_broker_partitions::log_dir::{CHECKPOINTS, LogDir};
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_observe::warn;
@@ -11,7 +12,6 @@ use highwater_storage::{deleted_name, deleted_stem};
 use highwater_types::{BrokerId, TopicId, TopicPartition, Uuid};
 
 use super::PartitionLocations;
-use crate::log_dir::{CHECKPOINTS, LogDir};
 
 /// Discards the entries of a deleted topic, which the first release kept until its next periodic
 /// checkpoint. They are recognized by the topic's `-delete` directory, which is kept for about as

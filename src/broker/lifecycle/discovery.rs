@@ -9,6 +9,16 @@
 
 use std::sync::Arc;
 
+use highwater_broker_partitions::background::moves::Move;
+use highwater_broker_partitions::events::DirectoryEventHandler;
+use highwater_broker_partitions::log_dir::{DirectoryFailures, FailedDirectory, LogDir};
+use highwater_broker_partitions::registry::Placement;
+use highwater_broker_partitions::registry::lost_directories::is_lost;
+use highwater_broker_partitions::registry::stray::{
+    StrayOrigin, UnknownDirectory, rename_to_stray,
+};
+use highwater_broker_partitions::scheduler::{Job, Scheduler};
+use highwater_broker_partitions::sync::{SyncQueues, SyncThreads};
 use highwater_env::{Env, Pool};
 use highwater_log::is_log_of;
 use highwater_metadata::{DirectoryAssignment, Image};
@@ -21,14 +31,6 @@ use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
 use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given_up};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
-use crate::background::moves::Move;
-use crate::listeners::DirectoryEventHandler;
-use crate::log_dir::{DirectoryFailures, FailedDirectory, LogDir};
-use crate::registry::Placement;
-use crate::registry::lost_directories::is_lost;
-use crate::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
-use crate::scheduler::{Job, Scheduler};
-use crate::sync::{SyncQueues, SyncThreads};
 
 /// The result of discovery.
 #[derive(Debug)]

@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use highwater_broker_partitions::log_dir::LogDir;
+use highwater_broker_partitions::registry::lost_directories::is_lost;
 use highwater_config::BrokerSettings;
 use highwater_env::FileSystem;
 use highwater_log::is_log_of;
@@ -15,9 +17,6 @@ use highwater_metadata::Image;
 use highwater_observe::warn;
 use highwater_storage::OpenDirectoryError;
 use highwater_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
-
-use crate::log_dir::LogDir;
-use crate::registry::lost_directories::is_lost;
 
 /// A log directory that has not failed, with the partitions that have a directory in it.
 #[derive(Debug)]

@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use highwater_broker_partitions::background::moves::Move;
+use highwater_broker_partitions::log_dir::LogDir;
+use highwater_broker_partitions::scheduler::{Job, Scheduler};
 use highwater_env::{FileSystem, is_resource_exhausted};
 use highwater_log::moving::FutureLog;
 use highwater_log::topic_id_in;
@@ -15,9 +18,6 @@ use highwater_storage::{deleted_name, stray_name};
 use highwater_types::{DirectoryId, TopicPartition};
 
 use super::{OpenBroker, PartitionLocations};
-use crate::background::moves::Move;
-use crate::log_dir::LogDir;
-use crate::scheduler::{Job, Scheduler};
 
 /// A `-future` directory found at startup.
 #[derive(Debug)]

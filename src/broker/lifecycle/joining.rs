@@ -5,6 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_cluster::{Member, Wal};
+use highwater_broker_peers::{PeerListener, Peers};
 use highwater_env::Pool;
 use highwater_metadata::etcd::Incarnation;
 use highwater_storage::OpenDirectoryError;
@@ -12,9 +14,7 @@ use highwater_storage::remote::RemoteStorage;
 
 use super::OpenBroker;
 use crate::Broker;
-use crate::clustering::{Member, Wal};
 use crate::peer_routes::routes;
-use crate::peers::{PeerListener, Peers};
 
 /// What a broker needs to join a cluster, besides its directory and the shared metadata.
 #[derive(Debug)]

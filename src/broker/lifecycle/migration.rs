@@ -5,6 +5,9 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
+use highwater_broker_cluster::write_logs;
+use highwater_broker_partitions::background::Schedulers;
+use highwater_broker_partitions::partition::Partition;
 use highwater_env as env;
 use highwater_log::compaction::unfinished_round_end;
 use highwater_log::tiering::LogOwner;
@@ -14,9 +17,6 @@ use highwater_storage::remote::wal::{LogId, Section, SummaryId, SummaryWriter};
 use highwater_types::Offset;
 
 use crate::Broker;
-use crate::background::Schedulers;
-use crate::clustering::write_logs;
-use crate::partition::Partition;
 
 /// Coordinators and schedulers finish what they had begun, which may change logs for a moment.
 const ATTEMPTS_MAX: usize = 20;

@@ -20,6 +20,7 @@ mod startup;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_broker_partitions::log_dir::{FailedDirectory, LogDir};
 use highwater_config::BrokerSettings;
 use highwater_env::{ByteBudget, Env, Shutdown};
 use highwater_metadata::MetadataStore;
@@ -29,7 +30,6 @@ use highwater_types::TopicPartition;
 
 pub use self::joining::Joining;
 pub use self::shutdown::CloseError;
-use super::log_dir::{FailedDirectory, LogDir};
 
 /// The arguments of [`Broker::open`](super::Broker::open).
 #[derive(Debug)]

@@ -10,14 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use highwater_broker_partitions::log_dir::LogDir;
+use highwater_broker_partitions::registry::{
+    ClosedPartition, OpenPartitionError, PartitionRegistry,
+};
 use highwater_env::{self as env, Clock, Shutdown};
 use highwater_observe::{error, info};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::Broker;
-use crate::log_dir::LogDir;
-use crate::registry::{ClosedPartition, OpenPartitionError, PartitionRegistry};
 
 /// The number of progress messages per log directory.
 const REPORTS: usize = 10;

@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_partitions::log_dir::LogDir;
+use highwater_broker_partitions::partition::Partition;
+use highwater_broker_partitions::sync::list_new_logs;
 use highwater_env as env;
 use highwater_log::sync_new_log;
 use highwater_metadata::MetadataError;
 use highwater_storage::CleanShutdown;
 
 use crate::Broker;
-use crate::log_dir::LogDir;
-use crate::partition::Partition;
-use crate::sync::list_new_logs;
 
 /// The first error of a shutdown. The affected log directories get no clean shutdown marker, so the
 /// next startup recovers them.

@@ -5,6 +5,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_broker_partitions::partition::{Partition, SyncWaiter};
+use highwater_broker_partitions::registry::recovered_transactions::marker_for;
+use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::reading::{read_batches, whole_batches};
 use highwater_log::{Origin, StoredBatch, VerifiedBatches, build_marker};
@@ -14,9 +17,6 @@ use highwater_types::{
 };
 
 use super::{Destination, DestinationError};
-use crate::partition::{Partition, SyncWaiter};
-use crate::registry::recovered_transactions::marker_for;
-use crate::registry::{Lookup, OpenPartitionError};
 
 /// The log of a partition. One that does not exist yet is empty.
 #[derive(Debug)]

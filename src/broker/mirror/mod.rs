@@ -18,6 +18,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
+pub use highwater_broker_operations::admin::MirrorRules;
 use highwater_config::mirror::MirroredTopic;
 use highwater_config::{BrokerSettings, Overrides};
 pub use highwater_coordinator::forwarding::listings::ListedTransaction;
@@ -30,7 +31,6 @@ use highwater_types::{LeaderEpoch, PartitionIndex, TopicId};
 
 pub use self::groups::ShareReset;
 pub use self::logs::{AbortedTransaction, LocalLog};
-pub use crate::admin::MirrorRules;
 use crate::configs::BrokerConfigs;
 pub use crate::mirror_link::{
     MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirroredPartition,

@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 
+use highwater_broker_partitions::partition::Partition;
 use highwater_log::Origin;
 use highwater_log::schedule::firing_log::{Event, Intent, ROUND_RECORDS_MAX, Target, may_be_fired};
 use highwater_log::schedule::headers::{Instruction, Provenance};
@@ -18,7 +19,6 @@ use highwater_types::{Offset, PartitionIndex, TopicId, TopicName};
 
 use super::logs::for_each_batch;
 use super::{Destination, DestinationError, LocalLog};
-use crate::partition::Partition;
 
 /// What the log of a schedule partition says about its targets.
 #[derive(Default)]

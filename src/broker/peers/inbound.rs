@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{self as env, ListeningSocket, Mistake, Shutdown};
+use highwater_env::{self as env, BoxFuture, ListeningSocket, Mistake, Shutdown, Step};
 use highwater_metadata::etcd::Deposed;
 use highwater_observe::debug;
 use tokio::io::AsyncRead;
@@ -18,7 +18,6 @@ use super::frame::{Frame, FrameError, Header, Kind};
 use super::network::Network;
 use super::peer::Peer;
 use super::stream::PeerStream;
-use crate::step::{BoxFuture, Step};
 
 /// The connections that are not yet authenticated. A further one closes the oldest, so idle
 /// connections cannot keep a broker out.

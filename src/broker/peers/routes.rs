@@ -6,18 +6,18 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_env::Step;
 use highwater_types::BrokerId;
 use highwater_types::wire::{self, Wire};
 
 use super::VERSION;
 use super::error::PeerError;
 use super::frame::Frame;
-use crate::step::Step;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request from one broker to another.
-pub(crate) trait PeerRequest: Wire + 'static {
+pub trait PeerRequest: Wire + 'static {
     /// Identifies the request on the wire, and so never changes. See `broker/peer_routes.rs`.
     const KEY: i16;
 
@@ -46,7 +46,7 @@ struct Route {
 
 /// The handlers, by the key of their request.
 #[derive(Default)]
-pub(crate) struct Routes(HashMap<i16, Route>);
+pub struct Routes(HashMap<i16, Route>);
 
 impl Routes {
     /// The handler gets `component` and the sender's id. It runs on the async runtime, and must not
@@ -56,7 +56,7 @@ impl Routes {
     ///   timeout passes or the link fails, so work that must complete needs a task of its own.
     /// - [`Step::Serial`] is never cancelled, and delays *all* later requests of that sender. It
     ///   must be short, and must not call a broker.
-    pub(crate) fn add<C: Send + Sync + 'static, R: PeerRequest>(
+    pub fn add<C: Send + Sync + 'static, R: PeerRequest>(
         &mut self,
         component: &Arc<C>,
         handler: fn(&Arc<C>, BrokerId, R) -> Step<R::Response>,

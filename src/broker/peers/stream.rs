@@ -4,11 +4,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 
-use highwater_env::{BytePermit, Shutdown};
+use highwater_env::{BoxFuture, BytePermit, Shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::Connection;
-use crate::step::BoxFuture;
 
 /// An authenticated and encrypted byte stream. It has no timeout of its own, but stops waiting when
 /// either broker leaves the cluster. Writes must be flushed.

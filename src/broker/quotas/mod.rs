@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use highwater_broker_partitions::context::Context;
 use highwater_config::QuotaWindows;
 use highwater_env::{Clock, Pool};
 use highwater_metadata::quotas::QuotaUpdate;
@@ -23,7 +24,6 @@ use tokio::sync::futures::Notified;
 use self::bucket::{Limit, Overdraft};
 pub use self::counters::Tenant;
 use self::counters::{Account, Counter, Counters};
-use super::context::Context;
 
 /// The longest that a new connection is held, as in Kafka.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use highwater_broker_peers::{PeerRequest, Routes};
 use highwater_env as env;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::wire::wire_structs;
@@ -16,7 +17,6 @@ use crate::activity::{
     Activity, Busiest, BusiestList, ClientConnection, ConnectionStats, Counters, Gauges, Protocol,
     Sample, TrackedConnection, Traffic, until_next_sample,
 };
-use crate::peers::{PeerRequest, Routes};
 use crate::{Broker, Step, off_thread};
 
 /// A chart is more useful without a broker than late.

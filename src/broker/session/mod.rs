@@ -38,6 +38,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use highwater_broker_operations::data::produce::Refusals;
+pub use highwater_broker_operations::data::produce::SchemaIds;
+pub use highwater_broker_partitions::log_dir::{SpaceLevel, SpaceReport};
+use highwater_broker_peers::router::Reach;
+use highwater_broker_queues::share::OwnedSessions;
 use highwater_config::BrokerSettings;
 use highwater_env::Clock;
 use highwater_security::Principal;
@@ -82,11 +87,6 @@ pub use self::transactions::{
 pub use self::users::ScramUsers;
 use crate::Broker;
 use crate::activity::ClientConnection;
-use crate::data::produce::Refusals;
-pub use crate::data::produce::SchemaIds;
-pub use crate::log_dir::{SpaceLevel, SpaceReport};
-use crate::router::Reach;
-use crate::share::OwnedSessions;
 
 /// One caller's access to the broker.
 ///

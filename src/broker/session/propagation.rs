@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use highwater_broker_peers::PeerRequest;
 use highwater_metadata::leaders::LiveBrokers;
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 
 use super::Session;
-use crate::peers::PeerRequest;
 use crate::{Broker, Step};
 
 /// A broker whose image has lacked a change for a second stops serving clients, so a longer wait

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_broker_operations::admin::Mode;
 use highwater_metadata::features::{FeatureRules, FeatureUpdate, InvalidUpdate};
 use highwater_metadata::membership::{
     Membership, MembershipError, NodeRole, ReplicaKey, VoterChange,
@@ -12,7 +13,6 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 
 use super::{Denied, Session};
-use crate::admin::Mode;
 
 /// The quorum of the metadata log, whose leader and only voter is the controller.
 #[derive(Debug)]

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use highwater_broker_operations::telemetry::{
+    Assignment, ClientIdentity, Push, Subscriptions, Telemetry, TelemetryError, TelemetryStats,
+};
 use highwater_observe::debug;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::Uuid;
 
 use super::Session;
-use crate::telemetry::{
-    Assignment, ClientIdentity, Push, Telemetry, TelemetryError, TelemetryStats,
-};
+use crate::session::Denied;
 use crate::{Step, off_thread};
-use crate::{session::Denied, telemetry::Subscriptions};
 
 impl Session {
     pub fn has_telemetry_subscriptions(&self) -> bool {

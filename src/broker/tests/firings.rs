@@ -2,6 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
+use highwater_broker_partitions::partition::{FiringToken, Partition};
+use highwater_broker_partitions::registry::Lookup;
+use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_schedules::FIRING_THREADS_MAX;
+use highwater_broker_schedules::messages::*;
 use highwater_config::BrokerSettings;
 use highwater_env::{Clock, Env, ManualClock};
 use highwater_log::schedule::headers::PROVENANCE;
@@ -10,12 +16,6 @@ use highwater_types::{Offset, PartitionIndex, Timestamp, Uuid};
 use tempfile::TempDir;
 
 use crate::Broker;
-use crate::background::schedules::FIRING_THREADS_MAX;
-use crate::background::schedules::messages::*;
-use crate::partition::{FiringToken, Partition};
-use crate::peers::PeerRequest;
-use crate::registry::Lookup;
-use crate::router::PartitionRef;
 
 /// A schedule partition that is not on this broker.
 const SOURCE: PartitionRef = PartitionRef { topic_id: Uuid::ZERO, index: PartitionIndex::new(0) };

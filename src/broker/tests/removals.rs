@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
+use highwater_broker_operations::data::produce::WriteRights;
+use highwater_broker_operations::data::produce::removals::WAIT_MIN;
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, ManualClock};
 use highwater_log::{DELIVER_AFTER, DELIVER_TOPIC, SCHEDULE_ID};
@@ -11,8 +13,6 @@ use highwater_types::{PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::data::produce::WriteRights;
-use crate::data::produce::removals::WAIT_MIN;
 use crate::{Acks, Broker, Lookup, Produce, ProduceBatch, ProduceError, Produced, Step, Unchecked};
 
 const NOW: Timestamp = Timestamp::new(1_800_000_000_000);

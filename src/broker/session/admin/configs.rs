@@ -1,11 +1,11 @@
 //! Listing, describing and altering the configs of topics, brokers, loggers, groups and client
 //! metrics subscriptions.
 
+use highwater_broker_operations::admin::Mode;
 use highwater_config::DescribedConfig;
 use highwater_metadata::ConfigResource;
 use highwater_security::acl::{Operation, Resource};
 
-use crate::admin::Mode;
 use crate::configs::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, BrokerConfigs, ConfigOperation,
     DescribeConfigError, KeyChange, ResourceChange, ResourceName, ResourceToDescribe, ResourceType,

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::iter::once;
 
+use highwater_broker_operations::admin::Mode;
+use highwater_broker_schedules::pending_ids::has_pending_ids;
 use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
 
-use crate::admin::Mode;
-use crate::background::schedules::pending_ids::has_pending_ids;
 use crate::session::{MetadataView, OverQuota, Screened, Session, TopicRef};
 use crate::topics::{
     CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, CreateTopicOutcome,

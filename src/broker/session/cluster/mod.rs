@@ -5,6 +5,7 @@ mod leadership;
 
 use std::borrow::Cow;
 
+use highwater_broker_partitions::deployment::Deployment;
 use highwater_metadata::etcd::Deposed;
 use highwater_metadata::leaders::{NO_LEADER, is_led_by_controller};
 use highwater_metadata::{BrokerRegistration, Image, PartitionState, Topic, cluster_version};
@@ -14,7 +15,6 @@ use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{ListenerId, MetadataView, Session, TopicRef};
 use crate::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
-use crate::deployment::Deployment;
 use crate::{BoxFuture, Coordinated};
 
 /// A broker and the address at which the caller can reach it (Kafka's `Node`).

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use highwater_broker_operations::data::produce::WriteRights;
 use highwater_config::{DELIVERY_MODE, DELIVERY_TARGET};
 use highwater_security::acl::{Denial, Operation, Resource};
 
 use crate::configs::{ConfigOperation, KeyChange, ResourceChange};
-use crate::data::produce::WriteRights;
 use crate::session::{Denied, Inner, Session};
 
 impl Session {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use highwater_broker_partitions::registry::Lookup;
+use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_schedules::progress::{DescribeSchedules, PendingSchedules};
 use highwater_config::{Delivery, ScheduleSettings};
+use highwater_env::BoxFuture;
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{Offset, PartitionIndex, TopicName, Uuid};
 
-use crate::background::schedules::progress::{DescribeSchedules, PendingSchedules};
-use crate::registry::Lookup;
-use crate::router::PartitionRef;
 use crate::session::{MetadataView, Session};
-use crate::step::BoxFuture;
 
 /// The longest wait for a scheduler that is behind its log.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2);

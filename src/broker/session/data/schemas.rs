@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use highwater_broker_operations::admin::configs::BrokerConfigs;
+use highwater_broker_operations::data::produce::SchemaIds;
 use highwater_config::CleanupPolicy;
 use highwater_config::schema_registry::RegistrySettings;
 use highwater_security::acl::Operation;
@@ -10,8 +12,6 @@ use highwater_types::{Offset, PartitionIndex, TopicId};
 use tokio::sync::Notify;
 
 use crate::Lookup;
-use crate::admin::configs::BrokerConfigs;
-use crate::data::produce::SchemaIds;
 use crate::session::{Session, SessionFactory, TopicRef};
 
 /// How far the first partition of a topic has been written.

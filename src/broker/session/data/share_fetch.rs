@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use highwater_broker_queues::share::{
+    Acknowledgement, ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse,
+    TopicIdPartition,
+};
 use highwater_config::Layers;
 use highwater_security::acl::{Operation, Resource};
 
 use crate::Step;
 use crate::session::Session;
-use crate::share::{
-    Acknowledgement, ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse,
-    TopicIdPartition,
-};
 
 impl Session {
     /// Applies the acknowledgements of `request`, and then fetches if it asks for that. The result
@@ -50,7 +50,7 @@ impl Session {
     /// lock, so the result is an error: [`AcknowledgeError::AlreadyAccepted`] once an earlier
     /// acceptance of that delivery is durable.
     ///
-    /// [`AcknowledgeError::AlreadyAccepted`]: crate::share::AcknowledgeError::AlreadyAccepted
+    /// [`AcknowledgeError::AlreadyAccepted`]: highwater_broker_queues::share::AcknowledgeError::AlreadyAccepted
     pub fn repeat_acceptance(
         &self,
         group: &str,

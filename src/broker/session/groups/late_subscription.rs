@@ -9,12 +9,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use highwater_broker_operations::coordinators::idle_connections::IdleConnection;
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_metadata::{Image, NewPartitions};
 use highwater_types::Timestamp;
 
 use crate::Broker;
-use crate::coordinators::idle_connections::IdleConnection;
 use crate::session::Session;
 
 /// Twice the default interval at which clients refresh their metadata. A consumer that subscribes

@@ -5,6 +5,7 @@ pub(super) mod late_subscription;
 pub(super) mod share;
 pub(super) mod streams;
 
+use highwater_broker_operations::coordinators::regex_rights;
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_coordinator::runtime::CallError;
@@ -12,7 +13,6 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::BrokerId;
 
 use super::{Denied, MetadataView, Session, audit};
-use crate::coordinators::regex_rights;
 use crate::{BoxFuture, CoordinatorError, Step};
 
 /// Why a group request is rejected before it reaches the coordinator.

@@ -1,5 +1,6 @@
 //! Requests about share groups (KIP-932): membership, and the administration of their offsets.
 
+use highwater_broker_operations::coordinators::SharePosition;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::share::{
     ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
@@ -8,7 +9,6 @@ use highwater_log::Isolation;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
-use crate::coordinators::SharePosition;
 use crate::session::audit::list_partitions;
 use crate::session::{Denied, MetadataView, Session, TopicRef};
 use crate::{BoxFuture, CoordinatorError, FetchError, ListOffsetsPartition, OffsetQuery, Step};
@@ -273,9 +273,12 @@ impl DescribableShareGroup {
     pub async fn record_states(
         &self,
         topics: &[DescribablePartitions],
-    ) -> Vec<Option<crate::share::RecordStates>> {
+    ) -> Vec<Option<highwater_broker_queues::share::RecordStates>> {
         let ids = topics.iter().flat_map(DescribablePartitions::ids).map(|at| {
-            crate::share::TopicIdPartition { topic_id: at.topic, partition: at.partition }
+            highwater_broker_queues::share::TopicIdPartition {
+                topic_id: at.topic,
+                partition: at.partition,
+            }
         });
         let ids: Vec<_> = ids.collect();
         self.session.broker().share_delivery.record_states(self.id.as_str(), &ids).await

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_broker_partitions::internal_topics::is_internal;
 use highwater_coordinator::groups::Call;
 use highwater_coordinator::streams::messages::{
     DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic, Status, StatusCode,
@@ -16,7 +17,6 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
 
-use crate::internal_topics::is_internal;
 use crate::session::{Denied, OverQuota, Session};
 use crate::topics::{BATCH_RECORDS_MAX, CreateTopicError, CreateTopics, Mode, TopicSpec};
 use crate::{BoxFuture, CoordinatorError, off_thread};

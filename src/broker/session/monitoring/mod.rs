@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use highwater_broker_partitions::log_dir::SpaceReport;
 use highwater_metadata::PartitionState;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_observe::{DeliveryMetrics, GatewayMetrics, Health, Metrics, StoreMetrics};
@@ -18,7 +19,6 @@ use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::{MetadataView, Session, SessionFactory};
 use crate::cluster::LeaderState;
-use crate::log_dir::SpaceReport;
 use crate::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 
 /// Broker-wide values that are computed when they are requested.

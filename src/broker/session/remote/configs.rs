@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_peers::{PeerError, PeerRequest};
 use highwater_config::{DescribedConfig, Source, Synonym};
 use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
@@ -15,7 +16,6 @@ use crate::configs::{
     AlterConfigError, AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName,
     ResourceToDescribe, ResourceType,
 };
-use crate::peers::{PeerError, PeerRequest};
 use crate::session::{Denied, Session};
 use crate::topics::Mode;
 use crate::{Broker, Step, off_thread};

@@ -4,13 +4,13 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_peers::router::PartitionRef;
 use highwater_metadata::Topic;
 use highwater_security::acl::{self, Resource};
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
-use super::route::{Located, NoArguments, Operation, Unserved, route};
-use crate::router::PartitionRef;
+use super::route::{Located, NoArguments, Operation, Unserved, partition_of, route};
 use crate::session::monitoring::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::session::{LeaderError, Session, TopicRef};
 use crate::{BoxFuture, Broker, DescribeProducersError, off_thread};
@@ -80,8 +80,7 @@ impl Session {
         self.authorize(acl::Operation::Read, Resource::topic(topic))
             .map_err(LeaderError::Denied)?;
         let operation = FindSequence { producer_id: producer.id, producer_epoch: producer.epoch };
-        let parts =
-            vec![(PartitionRef::of(&self.find(TopicRef::Name(topic), partition)), NoArguments)];
+        let parts = vec![(partition_of(&self.find(TopicRef::Name(topic), partition)), NoArguments)];
         match route(self.broker(), operation, parts).await.remove(0) {
             Ok(last) if last.is_offline => {
                 Err(LeaderError::Failed(DescribeProducersError::Storage))

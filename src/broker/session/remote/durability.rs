@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_partitions::partition::SyncWaiter;
+use highwater_broker_peers::router::PartitionRef;
 use highwater_log::Appended;
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::route::{Located, Operation, Unserved, from_ms, open_logs, route, to_ms};
-use crate::partition::SyncWaiter;
-use crate::router::PartitionRef;
 use crate::{Broker, Partition, ProduceError, Produced, UnknownOutcome};
 
 /// A batch that a leader has appended.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use highwater_broker_peers::router::PartitionRef;
 use highwater_env::{BytePermit, Pool};
 use highwater_log::{AbortedTransaction, Isolation, Part, Slice};
 use highwater_types::wire::wire_structs;
@@ -20,7 +21,6 @@ use super::route::{Located, Operation, Routed, Unserved, by_leader, from_ms, rou
 use crate::fetch_sessions::{
     NO_SESSION, PartitionFetchParams, SessionError, SessionFetch, SessionPartition,
 };
-use crate::router::PartitionRef;
 use crate::session::Session;
 use crate::{
     Broker, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader, SessionFetched,

@@ -23,12 +23,13 @@ mod streams;
 
 use std::sync::Arc;
 
+use highwater_broker_peers::Routes;
+use highwater_broker_peers::router::Reach;
+
 pub use self::configs::RemoteConfigError;
 use self::route::LeaderRequest;
 use super::Session;
 use crate::Broker;
-use crate::peers::Routes;
-use crate::router::Reach;
 
 pub(crate) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
     routes.add(broker, LeaderRequest::<produce::Append>::handle);

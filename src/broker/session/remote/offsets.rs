@@ -9,8 +9,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::codes::Coded;
 use super::fetch::isolation;
-use super::route::{Located, Operation, Unserved, from_ms, route, to_ms};
-use crate::router::PartitionRef;
+use super::route::{Located, Operation, Unserved, from_ms, partition_of, route, to_ms};
 use crate::session::{LeaderError, Session};
 use crate::{
     Broker, DeleteRecords, DeleteRecordsError, FetchError, ListOffsetsPartition, ListedOffset,
@@ -55,7 +54,7 @@ impl Session {
         let operation = FindOffsets { is_read_committed: isolation == Isolation::ReadCommitted };
         let parts = lookups
             .iter()
-            .map(|lookup| (PartitionRef::of(&lookup.partition), lookup.query.into()))
+            .map(|lookup| (partition_of(&lookup.partition), lookup.query.into()))
             .collect();
         let broker = Arc::clone(self.broker());
         Step::later(async move {
@@ -72,9 +71,8 @@ impl Session {
         deletions: &[DeleteRecords],
         timeout: Duration,
     ) -> Step<Vec<Result<Offset, LeaderError<DeleteRecordsError>>>> {
-        let parts = deletions
-            .iter()
-            .map(|deletion| (PartitionRef::of(&deletion.partition), deletion.before));
+        let parts =
+            deletions.iter().map(|deletion| (partition_of(&deletion.partition), deletion.before));
         let broker = Arc::clone(self.broker());
         let parts = parts.collect();
         let result = |outcome: Result<LogStart, Unserved>| match outcome {

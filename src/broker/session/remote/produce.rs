@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_broker_operations::data::produce::WhileMoving;
+use highwater_broker_peers::router::PartitionRef;
 use highwater_coordinator::transactions::TransactionError;
 use highwater_log::{Appended, validate_framing};
 use highwater_security::Principal;
@@ -16,9 +18,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
 use super::codes::{decode_produce_error, encode_produce_error};
 use super::durability::{self, Written};
-use super::route::{Located, Operation, Unserved, open_logs, route};
-use crate::data::produce::WhileMoving;
-use crate::router::PartitionRef;
+use super::route::{Located, Operation, Unserved, open_logs, partition_of, route};
 use crate::session::{Caller, ListenerId, Session};
 use crate::{
     Acks, Broker, Lookup, PartitionAppendError, Produce, ProduceBatch, ProduceError,
@@ -64,8 +64,7 @@ impl Session {
                 .any(|transaction| transaction.version == TransactionVersion::V2),
             transactional_id: transaction.map(|transaction| transaction.id.as_str().to_owned()),
         };
-        let targets: Vec<_> =
-            batches.iter().map(|batch| PartitionRef::of(&batch.partition)).collect();
+        let targets: Vec<_> = batches.iter().map(|batch| partition_of(&batch.partition)).collect();
         let parts =
             targets.iter().cloned().zip(batches.into_iter().map(|batch| batch.records)).collect();
         let broker = Arc::clone(self.broker());

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker_peers::router::PartitionRef;
 use highwater_log::ActiveProducer;
 use highwater_security::acl;
 use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
@@ -15,7 +16,6 @@ use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timesta
 use tokio::runtime::Handle;
 
 use super::route::{Located, NoArguments, Operation, route};
-use crate::router::PartitionRef;
 use crate::session::{Session, TopicRef};
 use crate::{Broker, off_thread};
 

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_peers::{PeerError, PeerRequest};
 use highwater_env::Backoff;
-use highwater_metadata::Image;
 use highwater_observe::debug;
+use highwater_types::BrokerId;
 use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, WireStruct};
-use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
-use crate::peers::{PeerError, PeerRequest};
-use crate::router::PartitionRef;
 use crate::{Broker, Lookup, Partition, Step, off_thread};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
@@ -140,7 +139,9 @@ pub(super) fn by_leader<'a>(
     let image = broker.metadata.image();
     let mut leaders = BTreeMap::<_, Vec<_>>::new();
     for (index, target) in targets {
-        leaders.entry(target.leader(&image)).or_default().push(index);
+        let topic = image.topic_by_id(target.topic_id);
+        let state = topic.and_then(|topic| topic.partition(target.index));
+        leaders.entry(state.map(|state| state.leader)).or_default().push(index);
     }
     leaders
 }
@@ -222,33 +223,23 @@ impl<O: Operation> LeaderRequest<O> {
 
     async fn serve(self, broker: Arc<Broker>) -> Vec<Option<O::Outcome>> {
         let locate = |(target, part): (PartitionRef, _)| {
-            (Located { lookup: target.find(&broker), target }, part)
+            (Located { lookup: find(&broker, target), target }, part)
         };
         let parts = self.parts.into_iter().map(locate).collect();
         self.operation.serve(broker, parts).await
     }
 }
 
-impl PartitionRef {
-    pub(super) fn new(topic_id: TopicId, index: PartitionIndex) -> Self {
-        Self { topic_id, index }
+pub(super) fn partition_of(lookup: &Lookup) -> PartitionRef {
+    match lookup {
+        Lookup::Open(open) => PartitionRef::new(open.topic().id, open.index()),
+        Lookup::Closed(closed) => PartitionRef::new(closed.topic_id(), closed.name().partition),
+        Lookup::Unknown => PartitionRef::default(),
     }
+}
 
-    pub(super) fn of(lookup: &Lookup) -> Self {
-        match lookup {
-            Lookup::Open(open) => Self::new(open.topic().id, open.index()),
-            Lookup::Closed(closed) => Self::new(closed.topic_id(), closed.name().partition),
-            Lookup::Unknown => Self::default(),
-        }
-    }
-
-    fn leader(&self, image: &Image) -> Option<BrokerId> {
-        Some(image.topic_by_id(self.topic_id)?.partition(self.index)?.leader)
-    }
-
-    fn find(&self, broker: &Broker) -> Lookup {
-        broker.partitions.find_by_id(self.topic_id, self.index)
-    }
+fn find(broker: &Broker, partition: PartitionRef) -> Lookup {
+    broker.partitions.find_by_id(partition.topic_id, partition.index)
 }
 
 impl Located {
@@ -262,7 +253,7 @@ impl Located {
             Lookup::Closed(closed) => closed.lacks_leader(),
             Lookup::Unknown => true,
         };
-        is_gone(&self.lookup) || is_gone(&self.target.find(broker))
+        is_gone(&self.lookup) || is_gone(&find(broker, self.target))
     }
 
     /// `None` for a failure that another leader may not have.

@@ -1,12 +1,12 @@
 //! What the gateway of a cluster needs to forward requests to the controller or to a coordinator.
 
 use bytes::Bytes;
+use highwater_broker_operations::data::produce::CallRegistry;
+use highwater_broker_peers::{PeerError, PeerStream};
 use highwater_coordinator::group_shard::GroupShard;
 use highwater_types::{BrokerId, LeaderEpoch};
 use tokio::sync::watch;
 
-use crate::data::produce::CallRegistry;
-use crate::peers::{PeerError, PeerStream};
 use crate::session::{Session, SessionFactory};
 
 impl SessionFactory {

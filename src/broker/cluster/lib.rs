@@ -1,0 +1,127 @@
+//! What a broker has only in a cluster (`docs/internals/decisions/27-cluster.md`). It plugs into
+//! the components of a single node, none of which imports it.
+//!
+//! - `wal` is the write-ahead log, the second implementation of `persistence`.
+//! - `worker` has the threads that write summaries, and adopt partitions.
+//! - `outgoing` gives partitions to the broker that requests them, with the `messages`.
+//! - `summary` writes logs into a summary.
+//! - `balancing` reassigns partitions by their traffic.
+//! - `stopping` prepares a planned stop.
+
+#![deny(unsafe_code)]
+
+mod balancing;
+mod messages;
+mod outgoing;
+mod stopping;
+mod summary;
+mod wal;
+mod worker;
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use highwater_broker_partitions::background::Background;
+use highwater_broker_partitions::context::Context;
+use highwater_broker_peers::Routes;
+use highwater_env as env;
+use highwater_storage::remote::{RemoteStorage, StoreError};
+
+use self::outgoing::Outgoing;
+pub use self::summary::write_logs;
+use self::wal::StopOnDrop;
+pub use self::wal::Wal;
+use self::worker::{Worker, stand_in};
+
+/// This broker as a member of its cluster. Dropping it ends the incarnation.
+#[derive(Debug)]
+pub struct Member {
+    context: Context,
+    wal: StopOnDrop,
+    /// Set by [`Self::join`].
+    outgoing: OnceLock<Arc<Outgoing>>,
+}
+
+impl Member {
+    /// The broker stops when the incarnation of `wal` ends.
+    pub fn new(context: &Context, wal: Arc<Wal>) -> Arc<Self> {
+        let member = Arc::new(Self {
+            context: context.clone(),
+            wal: StopOnDrop(wal),
+            outgoing: OnceLock::new(),
+        });
+        member.stop_when_deposed();
+        member
+    }
+
+    /// Registers this broker, adopts the partitions that were waiting for it, and starts tiering.
+    /// Only then does it serve `routes` and its own, because the predecessor's partitions would
+    /// look empty before. Blocks.
+    pub fn join(
+        self: &Arc<Self>,
+        background: &Arc<Background>,
+        storage: &Arc<RemoteStorage>,
+        mut routes: Routes,
+    ) -> io::Result<()> {
+        let context = &self.context;
+        let wal = self.wal();
+        let tiering = background.tiering().ok_or(StoreError::NotConfigured)?.queue();
+        let follower = Arc::downgrade(background);
+        context.metadata.on_remote_change(Box::new(move |old, new| {
+            follower.upgrade().inspect(|background| background.apply_change(old, new));
+        }));
+        let outgoing = self.outgoing.get_or_init(|| Outgoing::new(context, wal, storage, tiering));
+        background.join_at_close(Worker::start(context, wal, storage, tiering, outgoing)?);
+        background.start_tiering()?;
+        outgoing::add_routes(&mut routes, outgoing);
+        balancing::add_routes(&mut routes, self);
+        stand_in::add_routes(&mut routes, wal);
+        context.router.start(routes)?;
+        balancing::start(self);
+        Ok(())
+    }
+
+    /// True if this broker serves the partitions that it should by its image, and no others.
+    pub fn is_settled(&self) -> bool {
+        let Context { metadata, settings, partitions, .. } = &self.context;
+        self.outgoing.get().is_none_or(|outgoing| outgoing.is_empty())
+            && Worker::has_nothing_to_do(&metadata.image(), settings.node_id, partitions)
+    }
+
+    /// Ends every wait for etcd and the store, and tells neither.
+    pub fn abandon(&self) {
+        self.wal().abandon();
+    }
+
+    /// Commits a summary within `limit`. Blocks.
+    pub fn summarize(&self, limit: Duration) -> io::Result<()> {
+        match self.wal().queue.summarize_now(limit) {
+            true => Ok(()),
+            false => Err(io::Error::other("no summary of the write-ahead log was committed")),
+        }
+    }
+
+    fn wal(&self) -> &Arc<Wal> {
+        &self.wal.0
+    }
+
+    /// Fails the requests that wait for the write-ahead log with a retriable error.
+    fn stop_when_deposed(self: &Arc<Self>) {
+        let member = Arc::downgrade(self);
+        let wal = Arc::clone(self.wal());
+        // Detached: closing or dropping the broker ends the incarnation.
+        drop(env::spawn(async move {
+            wal.incarnation.ended().requested().await;
+            if let Some(member) = member.upgrade()
+                && !member.context.shutdown.is_requested()
+            {
+                let partitions = &member.context.partitions;
+                partitions.directories().iter().for_each(|directory| directory.abandon());
+                partitions.open_partitions().iter().for_each(|open| open.release_waiters());
+                member.context.shutdown.request();
+            }
+            wal.stop();
+        }));
+    }
+}

@@ -1,0 +1,146 @@
+//! Adopts partitions that have no leader, from their source WALs.
+//!
+//! A log that is not proven whole stays without a leader, until its objects are restored or an
+//! operator gives up what it has lost. So do the logs of a source WAL that the store cannot serve,
+//! while the others are adopted.
+
+use std::io;
+use std::sync::Arc;
+
+use highwater_log::tiering::{LogImports, salvage};
+use highwater_metadata::{Image, Topic, transitions};
+use highwater_storage::remote::wal::{Extent, Section, SourceWal, SummaryWriter, WalId};
+use highwater_storage::remote::{Marker, Store, is_store_error};
+
+use super::adoption::write_adopted;
+use super::obstacles::Obstacle;
+use super::plan::{Adoptions, Partitions, log_ids};
+use super::{WorkError, Worker};
+use crate::summary::Write;
+
+impl Worker {
+    /// After an error nothing has changed, or the incarnation has ended.
+    pub(super) fn adopt_leaderless(&mut self, source_wals: &Adoptions) -> Result<(), WorkError> {
+        let is_in_summary = self.needs_summary_for(source_wals.values().flatten());
+        let adopted = self.adopt(|this, imports| {
+            let mut copy = |this: &Self, writer: &mut SummaryWriter| {
+                this.copy_source_wals(source_wals, &mut write_adopted(writer), imports)
+            };
+            if is_in_summary {
+                let obstacles = this.summarize(copy)?;
+                let whole = this.postpone_blocked(source_wals, &obstacles);
+                return Ok(this.withhold(&whole));
+            }
+            let object = this.next_adopted_object();
+            let mut writer = SummaryWriter::of_adopted(&this.storage, object);
+            let obstacles = copy(this, &mut writer)?;
+            let whole = this.postpone_blocked(source_wals, &obstacles);
+            if !whole.is_empty() {
+                let bytes = writer.finish().map_err(io::Error::from)?;
+                this.with_reference(object, &whole, bytes, || Ok(()))?;
+            }
+            Ok(this.withhold(&whole))
+        });
+        adopted.map(drop)
+    }
+
+    /// Returns the partitions whose logs are whole.
+    fn postpone_blocked(&mut self, source_wals: &Adoptions, obstacles: &[Obstacle]) -> Partitions {
+        let now = self.wal.incarnation.clock().monotonic();
+        let mut whole = Partitions::new();
+        for ((wal, partitions), obstacle) in source_wals.iter().zip(obstacles) {
+            whole.extend(self.postponed.record(*wal, partitions, obstacle, now));
+            if matches!(obstacle, Obstacle::Unreadable(_)) {
+                self.request_stand_in(*wal);
+            }
+        }
+        whole
+    }
+
+    fn copy_source_wals(
+        &self,
+        source_wals: &Adoptions,
+        write: Write<'_>,
+        imports: &mut LogImports<'_>,
+    ) -> Result<Vec<Obstacle>, WorkError> {
+        let copy = |(wal, partitions): (&WalId, _)| {
+            let store = self.store_for_reading(*wal, source_wals);
+            self.copy_source_wal(&store, *wal, partitions, write, imports)
+        };
+        source_wals.iter().map(copy).collect()
+    }
+
+    /// Stalled reads give way to the rest of `attempt`, to any later takeover, and to joining.
+    fn store_for_reading(&self, source_wal: WalId, attempt: &Adoptions) -> Store {
+        let planned = self.failovers().into_keys().filter(|_| self.has_joined);
+        let known = planned.filter(|wal| *wal == source_wal || !attempt.contains_key(wal));
+        self.storage.store.with_interruption(Box::new(self.other_takeover(known.collect())))
+    }
+
+    fn copy_source_wal(
+        &self,
+        store: &Store,
+        source_wal: WalId,
+        partitions: &Partitions,
+        write: Write<'_>,
+        imports: &mut LogImports<'_>,
+    ) -> Result<Obstacle, WorkError> {
+        let read_key = || {
+            self.wal.incarnation.view().map(|view| view.wal(source_wal)).map_err(io::Error::other)
+        };
+        let key = read_key()?;
+        let wanted = log_ids(partitions);
+        let whole = Extent::WholeLog {
+            confirmed_end: key.confirmed_end,
+            memory_bytes: self.download_bytes,
+        };
+        // The key alone does not tell a release from a fence, because etcd may be from a backup.
+        let is_live = transitions::live_broker(&self.metadata.image(), source_wal).is_some();
+        if key.is_open && !is_live {
+            self.wal.incarnation.close_wal(source_wal).map_err(io::Error::other)?;
+        }
+        let extent = if key.is_open && is_live { Extent::Summary } else { whole };
+        let mut has_failed_to_write = false;
+        let mut copy = |section: &Section<'_>| {
+            imports.add(section)?;
+            write(section).inspect_err(|_| has_failed_to_write = true)
+        };
+        let salvaged = SourceWal::find(store, source_wal, key.summary)
+            .and_then(|source| salvage(store, source, extent, &wanted, &mut copy));
+        let obstacle = match salvaged {
+            Ok(found) => {
+                let losses = found.losses.into_iter();
+                Obstacle::Damage(losses.map(|(log, losses)| (log, losses[0].to_string())).collect())
+            }
+            Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+                Obstacle::Damage(wanted.iter().map(|log| (*log, cause.to_string())).collect())
+            }
+            // A broker that can read nothing must leave, so that another one takes its place.
+            Err(cause) if is_store_error(&cause) && !has_failed_to_write && can_read(store) => {
+                Obstacle::Unreadable(cause.to_string())
+            }
+            Err(cause) => return Err(cause.into()),
+        };
+        // The objects that were being read are deleted after either of these.
+        if !obstacle.is_empty()
+            && (!read_key()?.is_read_like(key) || self.has_any_moved(partitions))
+        {
+            return Err(WorkError::Overtaken);
+        }
+        Ok(obstacle)
+    }
+
+    fn has_any_moved(&self, partitions: &Partitions) -> bool {
+        let image = self.metadata.refresh().map(|()| self.metadata.image());
+        let epoch = |topic: &Topic, index| topic.partition(index).map(|state| state.leader_epoch);
+        let has_moved = |image: &Image, (topic, index): &(Arc<Topic>, _)| {
+            image.topic_by_id(topic.id).and_then(|current| epoch(current, *index))
+                != epoch(topic, *index)
+        };
+        image.is_ok_and(|image| partitions.iter().any(|partition| has_moved(&image, partition)))
+    }
+}
+
+fn can_read(store: &Store) -> bool {
+    Marker::read(store).is_ok()
+}

@@ -1,0 +1,104 @@
+//! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
+//! `AutoTopicCreationManager`).
+
+use highwater_metadata::{ChangeError, Image, ReadOnlyTopic};
+use highwater_observe::warn;
+use highwater_types::TopicName;
+
+use super::create::{CreateTopicError, TopicSpec};
+use super::internal;
+use crate::admin::Admin;
+
+/// A topic that could not be created automatically.
+#[derive(Debug)]
+pub struct NotCreated {
+    /// The requested name.
+    pub name: String,
+    /// The cause.
+    pub error: ChangeError<CreateTopicError>,
+}
+
+impl Admin {
+    /// Returns true if a request for these topics would create any: one is missing, its name is
+    /// valid, and automatic creation is enabled.
+    pub fn would_auto_create<'a>(
+        &self,
+        image: &Image,
+        mut names: impl Iterator<Item = &'a str>,
+    ) -> bool {
+        self.settings.auto_create_topics_enable && names.any(|name| self.may_create(image, name))
+    }
+
+    /// Creates the missing topics among `names` with the broker's defaults, in one append to the
+    /// metadata log. Returns the failures; a topic that was created concurrently is not one.
+    /// Blocks.
+    pub fn auto_create<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<NotCreated> {
+        let _changes = self.lock_changes();
+        let image = self.metadata.image();
+        let mut missing: Vec<&str> = names.filter(|name| self.may_create(&image, name)).collect();
+        missing.sort_unstable();
+        missing.dedup();
+        let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
+        let outcomes = self.create_planned(self.plan_topics(&image, specs)).into_iter();
+        outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
+    }
+
+    /// Creates an internal topic if it does not exist, even if automatic creation is disabled.
+    /// Blocks.
+    pub(crate) fn create_internal_topic(&self, name: &'static str) -> Result<(), CreateTopicError> {
+        let failed = self.auto_create(std::iter::once(name)).into_iter().next();
+        let Some(NotCreated { error, .. }) = failed else { return Ok(()) };
+        let ChangeError::Failed(error) = error else {
+            unreachable!("internal topics are exempt from the size limits: {error}");
+        };
+        // The metadata store logs its own failures.
+        if !matches!(error, CreateTopicError::Storage(_)) {
+            warn!(topic = name, %error, "cannot create internal topic; its coordinator is unavailable");
+        }
+        Err(error)
+    }
+
+    /// Creates a topic with these configs unless it exists. Blocks.
+    pub fn create_missing_topic(
+        &self,
+        name: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), ChangeError<CreateTopicError>> {
+        if self.is_reserved(name) && self.metadata.image().topic(name).is_none() {
+            return Err(ChangeError::ReadOnly(ReadOnlyTopic));
+        }
+        let configs =
+            configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
+        let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
+        let _changes = self.lock_changes();
+        let planned = self.plan_topics(&self.metadata.image(), topics);
+        let mut outcomes = self.create_planned(planned).into_iter();
+        let failed = outcomes.find_map(|(name, result)| not_created(name, result.err()?));
+        failed.map_or(Ok(()), |failed| Err(failed.error))
+    }
+
+    fn may_create(&self, image: &Image, name: &str) -> bool {
+        is_missing(image, name) && !self.is_reserved(name)
+    }
+
+    /// A local topic with a name that the mirror has selected would hide the source's.
+    pub fn is_reserved(&self, name: &str) -> bool {
+        self.mirror.get().is_some_and(|mirror| mirror.reserves_topic(name))
+    }
+
+    fn spec_of(&self, name: &str) -> TopicSpec {
+        internal::spec(&self.settings, name, self.broker_count())
+            .unwrap_or_else(|| TopicSpec::with_defaults(name))
+    }
+}
+
+fn is_missing(image: &Image, name: &str) -> bool {
+    image.topic(name).is_none() && TopicName::new(name).is_ok()
+}
+
+fn not_created(name: String, error: ChangeError<CreateTopicError>) -> Option<NotCreated> {
+    match error {
+        ChangeError::Failed(CreateTopicError::Exists(_)) => None,
+        error => Some(NotCreated { name, error }),
+    }
+}

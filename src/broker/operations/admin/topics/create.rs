@@ -1,0 +1,461 @@
+//! CreateTopics: validates each topic, then creates all valid ones in one append to the metadata
+//! log.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Once};
+
+use highwater_broker_partitions::internal_topics::{CLUSTER_METADATA, is_internal};
+use highwater_config::mirror::reject_state_change;
+use highwater_config::{
+    BrokerSettings, InvalidOverride, ineffective_overrides, reject_delivery_change, table,
+    validate_tiering_change, validate_topic_overrides,
+};
+use highwater_metadata::replicas::ReplicaPlacer;
+use highwater_metadata::{Addition, ChangeError, CollisionIndex, Image, MetadataError, NewTopic};
+use highwater_observe::warn;
+use highwater_types::{BrokerId, InvalidTopicName, TopicId, TopicName};
+
+use super::assignment::{Assignment, InvalidAssignment};
+use super::{BATCH_RECORDS_MAX, Mode, assignment, letter_case};
+use crate::admin::Admin;
+use crate::admin::configs::BrokerConfigs;
+
+/// A request to create topics.
+#[derive(Clone, Debug)]
+pub struct CreateTopics {
+    /// The topics, in request order.
+    pub topics: Vec<TopicSpec>,
+    /// Whether to create the topics or only validate them.
+    pub mode: Mode,
+}
+
+/// One topic as the client describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicSpec {
+    /// The name, not yet validated.
+    pub name: String,
+    /// The number of partitions, or -1 for the broker's default.
+    pub partitions: i32,
+    /// The number of replicas, or -1 for the broker's default.
+    pub replication_factor: i16,
+    /// A manual replica assignment. If it is not empty, both numbers must be -1.
+    pub assignments: Vec<Assignment>,
+    /// The config overrides. The last value of a key wins.
+    pub configs: Vec<(String, Option<String>)>,
+}
+
+impl TopicSpec {
+    /// Describes a topic with the broker's defaults.
+    pub fn with_defaults(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            partitions: -1,
+            replication_factor: -1,
+            assignments: Vec::new(),
+            configs: Vec::new(),
+        }
+    }
+}
+
+/// A topic that was created, or would have been in validate-only mode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreatedTopic {
+    /// The topic id; random in validate-only mode.
+    pub id: TopicId,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of replicas per partition.
+    pub replication_factor: i16,
+    /// The config overrides. All other configs come from the broker.
+    pub overrides: BTreeMap<String, String>,
+}
+
+/// The outcome for one topic.
+#[derive(Debug)]
+pub struct CreateTopicOutcome {
+    /// The name in the request.
+    pub name: String,
+    /// The created topic, or the error.
+    pub result: Result<CreatedTopic, ChangeError<CreateTopicError>>,
+}
+
+/// Why a topic was not created. The messages are Kafka's.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CreateTopicError {
+    /// INVALID_REQUEST: the request lists the topic twice.
+    #[error("Duplicate topic name.")]
+    Duplicate,
+    /// INVALID_REQUEST: the name is that of the metadata log.
+    #[error("Creation of internal topic {CLUSTER_METADATA} is prohibited.")]
+    Prohibited,
+    /// INVALID_TOPIC_EXCEPTION.
+    #[error("Topic name is invalid: {0}")]
+    InvalidName(#[from] InvalidTopicName),
+    /// INVALID_TOPIC_EXCEPTION: the two topics would have the same metric names or directories.
+    #[error("Topic '{name}' collides with existing topic: {existing}{}", letter_case::explanation(.name, .existing))]
+    Collides {
+        /// The new name.
+        name: TopicName,
+        existing: TopicName,
+    },
+    /// TOPIC_ALREADY_EXISTS.
+    #[error("Topic '{0}' already exists.")]
+    Exists(String),
+    /// INVALID_CONFIG.
+    #[error("Null value not supported for topic configs: {0}")]
+    NullConfig(String),
+    /// INVALID_CONFIG.
+    #[error(transparent)]
+    Config(#[from] InvalidOverride),
+    /// INVALID_PARTITIONS.
+    #[error("Number of partitions was set to an invalid non-positive value.")]
+    Partitions,
+    /// INVALID_REPLICATION_FACTOR.
+    #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
+    ReplicationFactor,
+    /// INVALID_REPLICATION_FACTOR.
+    #[error("{}", too_few_brokers(*.0, 1))]
+    TooFewBrokers(i16),
+    /// INVALID_REQUEST.
+    #[error("A manual partition assignment was specified, but numPartitions was not set to -1.")]
+    AssignmentAndPartitions,
+    /// INVALID_REQUEST.
+    #[error(
+        "A manual partition assignment was specified, but replication factor was not set to -1."
+    )]
+    AssignmentAndReplicationFactor,
+    /// INVALID_REPLICA_ASSIGNMENT.
+    #[error(transparent)]
+    Assignment(#[from] InvalidAssignment),
+    /// POLICY_VIOLATION: more than [`BATCH_RECORDS_MAX`] partitions in the request.
+    #[error("Excessively large number of partitions per request.")]
+    TooManyPartitions,
+    /// POLICY_VIOLATION: more than [`BATCH_RECORDS_MAX`] records in the request.
+    #[error("Unable to perform excessively large batch operation.")]
+    TooManyRecords,
+    /// KAFKA_STORAGE_ERROR.
+    #[error("The change was not applied: {0}")]
+    Storage(String),
+}
+
+impl CreateTopicError {
+    /// The message for a cluster with this many registered brokers. `Display` assumes one.
+    pub fn message(&self, brokers: usize) -> String {
+        match self {
+            Self::TooFewBrokers(factor) => too_few_brokers(*factor, brokers),
+            other => other.to_string(),
+        }
+    }
+}
+
+fn too_few_brokers(factor: i16, brokers: usize) -> String {
+    format!(
+        "Unable to replicate the partition {factor} time(s): The target replication factor of \
+         {factor} cannot be reached because only {brokers} broker(s) are registered or some \
+         brokers have all their log directories cordoned. To cap the factor at the number of \
+         brokers, set {}=true.",
+        table::REPLICATION_FACTOR_CAP
+    )
+}
+
+impl From<MetadataError> for CreateTopicError {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::TopicExists(name) => Self::Exists(name.to_string()),
+            MetadataError::UnknownTopic
+            | MetadataError::PartitionCountChanged(_)
+            | MetadataError::Journal(_)
+            | MetadataError::NoProducerIds => Self::Storage(error.to_string()),
+        }
+    }
+}
+
+impl Admin {
+    /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
+    /// first appearance in the request. Blocks.
+    pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
+        let _changes = self.lock_changes();
+        let planned = self.plan_topics(&self.metadata.image(), request.topics);
+        let created = match request.mode {
+            Mode::Apply => self.create_planned(planned),
+            Mode::ValidateOnly => self.simulate_creation(planned),
+        };
+        let to_outcome = |(name, result): (String, Creation)| CreateTopicOutcome {
+            name,
+            result: result.map(IdentifiedTopic::into_created),
+        };
+        created.into_iter().map(to_outcome).collect()
+    }
+
+    pub(super) fn plan_topics(&self, image: &Image, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
+        let rules = CreationRules::of(&self.settings, image, self.metadata.collisions());
+        plan(&rules, &mut self.replica_placer(image), specs)
+    }
+
+    pub(super) fn create_planned(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+        let new = new_topics(&planned);
+        let ids = if new.is_empty() { Vec::new() } else { self.metadata.add_topics(new) };
+        let mut ids = ids.into_iter();
+        let mut assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
+            let topic = topic?;
+            let id = ids.next().expect("the store returns one result per topic");
+            let id = id.map_err(|error| error.map(CreateTopicError::from))?;
+            for warning in ineffective_overrides(&self.settings, &topic.configs, table::topic) {
+                warn!(topic = %topic.name, "topic config {warning}");
+            }
+            Ok(IdentifiedTopic { id, topic })
+        };
+        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
+    }
+
+    fn simulate_creation(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+        let admitted = self.metadata.dry_run().admit(Addition::Topics(&new_topics(&planned)));
+        let assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
+            let topic = topic?;
+            admitted.map_err(ChangeError::OverLimit)?;
+            Ok(IdentifiedTopic { id: self.env.random.uuid(), topic })
+        };
+        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
+    }
+}
+
+fn new_topics(planned: &[TopicPlan]) -> Vec<NewTopic> {
+    planned.iter().flat_map(|plan| &plan.result).map(PlannedTopic::to_new_topic).collect()
+}
+
+/// The inputs against which new topics are validated.
+#[derive(Debug)]
+pub(super) struct CreationRules<'a> {
+    partitions: i32,
+    replication_factor: i16,
+    caps_factor: bool,
+    image: &'a Image,
+    collisions: &'a CollisionIndex,
+    configs: BrokerConfigs,
+}
+
+impl<'a> CreationRules<'a> {
+    /// Builds the rules from the broker config and a metadata image.
+    pub(super) fn of(
+        settings: &Arc<BrokerSettings>,
+        image: &'a Image,
+        collisions: &'a CollisionIndex,
+    ) -> Self {
+        Self {
+            partitions: settings.num_partitions,
+            replication_factor: settings.default_replication_factor,
+            caps_factor: settings.caps_replication_factor(),
+            image,
+            collisions,
+            configs: BrokerConfigs::at(settings, image),
+        }
+    }
+}
+
+/// A requested topic and the result of validating it.
+#[derive(Debug)]
+pub(super) struct TopicPlan {
+    pub(super) name: String,
+    pub(super) result: Result<PlannedTopic, CreateTopicError>,
+}
+
+/// A topic that passed every check.
+#[derive(Debug)]
+pub(super) struct PlannedTopic {
+    name: TopicName,
+    partitions: Vec<Vec<BrokerId>>,
+    replication_factor: i16,
+    configs: BTreeMap<String, String>,
+}
+
+pub(super) type Creation = Result<IdentifiedTopic, ChangeError<CreateTopicError>>;
+
+/// A validated topic and its assigned id.
+pub(super) struct IdentifiedTopic {
+    id: TopicId,
+    topic: PlannedTopic,
+}
+
+impl IdentifiedTopic {
+    fn into_created(self) -> CreatedTopic {
+        CreatedTopic {
+            id: self.id,
+            partitions: i32::try_from(self.topic.partitions.len()).unwrap_or(i32::MAX),
+            replication_factor: self.topic.replication_factor,
+            overrides: self.topic.configs,
+        }
+    }
+}
+
+impl PlannedTopic {
+    pub(super) fn to_new_topic(&self) -> NewTopic {
+        NewTopic {
+            name: self.name.clone(),
+            partitions: self.partitions.clone(),
+            configs: self.configs.clone().into_iter().collect(),
+        }
+    }
+
+    /// Returns the number of records that it needs in the metadata log.
+    fn record_count(&self) -> usize {
+        1 + self.partitions.len() + self.configs.len()
+    }
+}
+
+/// Validates all topics of a request, without side effects.
+pub(super) fn plan(
+    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
+    specs: Vec<TopicSpec>,
+) -> Vec<TopicPlan> {
+    let (unique, duplicates) = deduplicate(specs);
+    let counts =
+        |spec: &&TopicSpec| !duplicates.contains(&spec.name) && spec.name != CLUSTER_METADATA;
+    let requested: usize =
+        unique.iter().filter(counts).map(|spec| requested_partitions(rules, spec)).sum();
+    let check = |spec: TopicSpec| {
+        let result = if requested > BATCH_RECORDS_MAX {
+            Err(CreateTopicError::TooManyPartitions)
+        } else if duplicates.contains(&spec.name) {
+            Err(CreateTopicError::Duplicate)
+        } else if spec.name == CLUSTER_METADATA {
+            Err(CreateTopicError::Prohibited)
+        } else {
+            plan_one(rules, placer, &spec)
+        };
+        TopicPlan { name: spec.name, result }
+    };
+    let mut planned: Vec<_> = unique.into_iter().map(check).collect();
+    if rules.collisions.ignores_case() {
+        letter_case::reject_collisions(rules.image, &mut planned);
+    }
+    enforce_record_limit(planned)
+}
+
+/// Returns the first topic of each name, and the names that occur more than once.
+fn deduplicate(specs: Vec<TopicSpec>) -> (Vec<TopicSpec>, HashSet<String>) {
+    let mut seen = HashSet::new();
+    let mut duplicates = HashSet::new();
+    let mut unique = Vec::with_capacity(specs.len());
+    for spec in specs {
+        if seen.insert(spec.name.clone()) {
+            unique.push(spec);
+        } else {
+            duplicates.insert(spec.name);
+        }
+    }
+    (unique, duplicates)
+}
+
+fn requested_partitions(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
+    if !spec.assignments.is_empty() {
+        return spec.assignments.len();
+    }
+    let count = if spec.partitions == -1 { rules.partitions } else { spec.partitions };
+    usize::try_from(count).unwrap_or(0)
+}
+
+/// Rejects all topics of a request if together they need too many metadata records.
+fn enforce_record_limit(mut planned: Vec<TopicPlan>) -> Vec<TopicPlan> {
+    let records: usize =
+        planned.iter().filter_map(|p| p.result.as_ref().ok()).map(PlannedTopic::record_count).sum();
+    if records > BATCH_RECORDS_MAX {
+        for topic in planned.iter_mut().filter(|p| p.result.is_ok()) {
+            topic.result = Err(CreateTopicError::TooManyRecords);
+        }
+    }
+    planned
+}
+
+fn plan_one(
+    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
+    spec: &TopicSpec,
+) -> Result<PlannedTopic, CreateTopicError> {
+    let name = TopicName::new(&spec.name)?;
+    if let Some(existing) = rules.collisions.find(&name) {
+        return Err(CreateTopicError::Collides { name, existing });
+    }
+    if rules.image.topic(name.as_str()).is_some() {
+        return Err(CreateTopicError::Exists(spec.name.clone()));
+    }
+    let configs = overrides(&spec.configs)?;
+    validate_topic_overrides(rules.configs.layers(), &configs)?;
+    if is_internal(name.as_str()) {
+        reject_delivery_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
+    }
+    reject_state_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
+    validate_tiering_change(&BTreeMap::new(), &configs, is_internal(name.as_str()))
+        .map_err(InvalidOverride::from)?;
+    let (partitions, replication_factor) = assign_replicas(rules, placer, spec)?;
+    Ok(PlannedTopic { name, partitions, replication_factor, configs })
+}
+
+/// Collects the config overrides of a topic, rejecting null values.
+fn overrides(
+    configs: &[(String, Option<String>)],
+) -> Result<BTreeMap<String, String>, CreateTopicError> {
+    let nulls: Vec<&str> =
+        configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
+    if !nulls.is_empty() {
+        return Err(CreateTopicError::NullConfig(nulls.join(",")));
+    }
+    let given = configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+    Ok(given.collect())
+}
+
+/// Returns the replicas of each partition, and the replication factor.
+fn assign_replicas(
+    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
+    spec: &TopicSpec,
+) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {
+    if !spec.assignments.is_empty() {
+        return assign_replicas_manually(placer, spec);
+    }
+    if spec.replication_factor < -1 || spec.replication_factor == 0 {
+        return Err(CreateTopicError::ReplicationFactor);
+    }
+    if spec.partitions < -1 || spec.partitions == 0 {
+        return Err(CreateTopicError::Partitions);
+    }
+    let partitions = if spec.partitions == -1 { rules.partitions } else { spec.partitions };
+    let replicas = if spec.replication_factor == -1 {
+        rules.replication_factor
+    } else {
+        spec.replication_factor
+    };
+    let replicas = if rules.caps_factor { cap_factor(replicas, placer) } else { replicas };
+    let is_possible = |factor: &usize| (1..=placer.broker_count()).contains(factor);
+    let factor = usize::try_from(replicas).ok().filter(is_possible);
+    let factor = factor.ok_or(CreateTopicError::TooFewBrokers(replicas))?;
+    let count = usize::try_from(partitions).map_err(|_| CreateTopicError::Partitions)?;
+    Ok((placer.place(&spec.name, &[], count, factor), replicas))
+}
+
+fn cap_factor(requested: i16, placer: &ReplicaPlacer) -> i16 {
+    static LOGGED: Once = Once::new();
+    let brokers = i16::try_from(placer.broker_count()).unwrap_or(i16::MAX);
+    if requested > brokers {
+        LOGGED.call_once(|| {
+            warn!(requested, brokers, "capping replication factors and min.insync.replicas at the number of brokers, as highwater.replication.factor.cap says");
+        });
+    }
+    requested.min(brokers)
+}
+
+fn assign_replicas_manually(
+    placer: &mut ReplicaPlacer,
+    spec: &TopicSpec,
+) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {
+    if spec.replication_factor != -1 {
+        return Err(CreateTopicError::AssignmentAndReplicationFactor);
+    }
+    if spec.partitions != -1 {
+        return Err(CreateTopicError::AssignmentAndPartitions);
+    }
+    let placed = assignment::by_index(placer, &spec.assignments)?;
+    placed.iter().for_each(|replicas| placer.count(replicas));
+    let replicas = placed.first().map_or(1, Vec::len);
+    Ok((placed, i16::try_from(replicas).unwrap_or(i16::MAX)))
+}

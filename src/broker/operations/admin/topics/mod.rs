@@ -1,0 +1,41 @@
+//! Topic operations: `create`, `delete`, `create_partitions` and `auto_create`. `assignment`
+//! validates replica assignments, and `internal` defines the internal topics.
+//!
+//! Every change is validated against the current metadata image and then written in one append to
+//! the metadata log. Both happen under [`Broker::changes`](highwater_broker::Broker::changes), so the
+//! image cannot change in between. The append blocks, so these operations must run on the blocking
+//! pool.
+//!
+//! The checks, their order and their messages are those of Kafka's `ControllerApis` and
+//! `ReplicationControlManager`.
+
+mod assignment;
+mod auto_create;
+mod create;
+mod create_partitions;
+mod delete;
+mod internal;
+mod letter_case;
+mod mirrored;
+#[cfg(test)]
+mod tests;
+
+pub use self::assignment::check_replicas;
+pub use self::assignment::{Assignment, InvalidAssignment};
+pub use self::create_partitions::{
+    CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, NewPartitions,
+};
+pub use self::letter_case::check_letter_case;
+pub use auto_create::NotCreated;
+pub use create::{CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec};
+pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
+pub use highwater_broker_partitions::internal_topics::{is_internal, topic_settings};
+
+pub use highwater_metadata::ChangeError;
+
+pub use super::Mode;
+
+/// The most partitions that one request may create, and the most metadata records that it may write
+/// (Kafka's `MAX_PARTITIONS_PER_BATCH` and `MAX_RECORDS_PER_USER_OP`). A larger request is rejected
+/// as a whole with POLICY_VIOLATION.
+pub const BATCH_RECORDS_MAX: usize = 10_000;

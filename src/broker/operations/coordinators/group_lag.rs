@@ -1,0 +1,161 @@
+//! Consumer group lag, in records and in time.
+//!
+//! Committed offsets come from the shards, and high watermarks from `backlog`. Everything that may
+//! read files runs on the blocking pool.
+
+use std::sync::Arc;
+
+use highwater_coordinator::GroupId;
+use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
+use highwater_coordinator::runtime::ShardView;
+use highwater_env::{BoxFuture, off_thread};
+use highwater_metadata::Image;
+use highwater_types::lag::between;
+use highwater_types::{Offset, Timestamp, TopicPartition};
+
+use super::Coordinators;
+use super::backlog::{Backlog, BacklogReader, Position, RemoteBacklogs};
+use super::share_lag::{ShareGroupLag, SharePositions};
+
+/// The lag of all groups whose shards responded.
+#[derive(Debug, Default)]
+pub struct GroupLags {
+    /// The groups, ordered by id.
+    pub groups: Vec<GroupLag>,
+    /// The number of shards that responded.
+    pub shards_active: usize,
+    /// The number of shards whose log is unusable.
+    pub shards_failed: usize,
+}
+
+/// A group and its committed offsets.
+#[derive(Debug)]
+pub struct GroupLag {
+    pub group: GroupId,
+    /// The type, as named by ListGroups.
+    pub group_type: &'static str,
+    /// The state, as named by ListGroups.
+    pub state: &'static str,
+    /// The number of members.
+    pub members: usize,
+    /// The committed offsets, ordered by topic and partition.
+    pub partitions: Vec<PartitionLag>,
+}
+
+/// A group's committed offset and lag in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionLag {
+    pub partition: TopicPartition,
+    /// The next offset that the group reads.
+    pub committed: Offset,
+    /// The number of unread records, or `None` if the partition does not exist or its high
+    /// watermark is unknown.
+    pub lag: Option<i64>,
+    /// The timestamp of the first unread record, or `None` if there is none or it is unknown.
+    pub waiting_since: Option<Timestamp>,
+}
+
+impl Coordinators {
+    /// Computes the lag of every group.
+    pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
+        let results = self.group_call_each(|| GroupCommand::Overview);
+        let coordinators = Arc::clone(self);
+        Box::pin(async move {
+            let mut lags = GroupLags::default();
+            let mut overviews = Vec::new();
+            for result in results.await {
+                if let Ok(GroupReply::Overview(groups)) = result {
+                    lags.shards_active += 1;
+                    overviews.extend(groups);
+                } else {
+                    lags.shards_failed += 1;
+                }
+            }
+            (lags.groups, _) = coordinators.compute_lags(overviews, Vec::new()).await;
+            lags
+        })
+    }
+
+    /// Computes the lag of one group of any type.
+    pub async fn lag_of(
+        self: &Arc<Self>,
+        group: &str,
+    ) -> Option<(GroupLag, Option<ShareGroupLag>)> {
+        let id = group.to_owned();
+        let find = move |found: &mut Option<_>, shard: &ShardView<'_, GroupShard>| {
+            if let Some(summary) = shard.machine.summaries(shard.hard).find(|group| group.id == id)
+            {
+                let shared = Vec::from_iter(shard.hard.share.initialized_partitions(&id));
+                *found = Some((summary.to_overview(&shard.hard.groups), shared));
+            }
+        };
+        let (overview, shared) = self.fold_shards(None, find).await.0?;
+        let shared = (!shared.is_empty()).then(|| (group.into(), shared));
+        let positions = self.share_positions(shared.into_iter().collect()).await;
+        let (mut groups, mut shares) = self.compute_lags(vec![overview], positions).await;
+        Some((groups.pop()?, shares.pop()))
+    }
+
+    /// Compares the positions of groups with the high watermarks of their partitions.
+    pub(super) async fn compute_lags(
+        self: &Arc<Self>,
+        groups: Vec<GroupOverview>,
+        shares: Vec<SharePositions>,
+    ) -> (Vec<GroupLag>, Vec<ShareGroupLag>) {
+        let mut input = LagInput { image: self.metadata.image(), groups, shares };
+        let mut remote = RemoteBacklogs::new();
+        if self.partitions.deployment.leaders_can_move() {
+            let this = Arc::clone(self);
+            let request = move || {
+                let responses = this.request_backlogs(&input.image, input.positions());
+                (responses, input)
+            };
+            let (responses, returned) = off_thread(request).await;
+            remote = responses.await;
+            input = returned;
+        }
+        let this = Arc::clone(self);
+        off_thread(move || input.lags(&mut BacklogReader::new(&this, remote))).await
+    }
+}
+
+struct LagInput {
+    image: Arc<Image>,
+    groups: Vec<GroupOverview>,
+    shares: Vec<SharePositions>,
+}
+
+impl LagInput {
+    fn positions(&self) -> impl Iterator<Item = Position> {
+        let offsets = self.groups.iter().flat_map(|group| &group.offsets);
+        let committed = offsets.filter_map(|(name, offset)| {
+            let topic = self.image.topic(name.topic.as_str())?.id;
+            Some(Position { topic, index: name.partition, offset: *offset })
+        });
+        committed.chain(self.shares.iter().flat_map(SharePositions::positions))
+    }
+
+    /// Blocks.
+    fn lags(self, reader: &mut BacklogReader<'_>) -> (Vec<GroupLag>, Vec<ShareGroupLag>) {
+        let Self { image, mut groups, shares } = self;
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        let groups = groups.into_iter().map(|group| group_lag(group, &image, reader)).collect();
+        // The lag of a share group has no age.
+        reader.stop_reading_timestamps();
+        (groups, shares.into_iter().map(|group| group.lag(&image, reader)).collect())
+    }
+}
+
+fn group_lag(overview: GroupOverview, image: &Image, reader: &mut BacklogReader<'_>) -> GroupLag {
+    let GroupOverview { group, group_type, state, members, mut offsets } = overview;
+    offsets.sort();
+    let partitions = offsets.into_iter().map(|(partition, committed)| {
+        let topic = image.topic(partition.topic.as_str());
+        let backlog = topic.and_then(|topic| reader.read(topic, partition.partition, committed));
+        let lag = backlog.map(|backlog| between(committed, backlog.end));
+        let waiting_since = backlog.and_then(Backlog::waiting_since);
+        PartitionLag { partition, committed, lag, waiting_since }
+    });
+    GroupLag { group, group_type, state, members, partitions: partitions.collect() }
+}

@@ -1,0 +1,254 @@
+//! Starts the group coordinator, and routes group and offset requests to its shards.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
+use highwater_broker_peers::router::Reach;
+use highwater_config::{Layers, Overrides};
+use highwater_coordinator::group_shard::{
+    GroupShard, MirrorCommand, ShardCommand, ShardEffect, ShardReply,
+};
+use highwater_coordinator::groups::{
+    GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, PROTECT_POSITIONS,
+    UNPACKED_GROUP_BYTES_MAX, VerifyTransaction,
+};
+use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
+use highwater_coordinator::share::ShareGroups;
+use highwater_coordinator::streams::StreamsGroups;
+use highwater_coordinator::transactions::Partitions;
+use highwater_env::{self as env, BoxFuture, Step};
+use highwater_observe::{CoordinatorOf, Counter};
+use highwater_types::error_code::ErrorCode;
+use highwater_types::{PartitionIndex, TopicName, TopicPartition};
+
+use super::Coordinators;
+use super::idle_offsets::ReadableOffsets;
+use super::regex_rights::DescribableTopics;
+use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
+use super::share_groups::BrokerShareSettings;
+use super::streams_groups::BrokerStreamsSettings;
+
+/// The feature whose level 1 enables the consumer protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+
+/// The config that lists the enabled rebalance protocols.
+const REBALANCE_PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
+
+impl Coordinated for GroupShard {
+    const TOPIC: &'static str = CONSUMER_OFFSETS;
+
+    fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
+        &coordinators.groups
+    }
+}
+
+/// Creates the group coordinator.
+pub(super) fn start(
+    parts: CoordinatorParts,
+    settings: Arc<GroupSettings>,
+    streams_rebalances: Arc<Counter>,
+) -> Arc<Coordinator<GroupShard>> {
+    let metrics = Arc::clone(&parts.context.metrics);
+    let authorizer = parts.context.metadata.authorizer().cloned();
+    let share_settings = Arc::new(BrokerShareSettings(Arc::clone(&parts.context.settings)));
+    let streams_settings = Arc::new(BrokerStreamsSettings(Arc::clone(&parts.context.settings)));
+    // Consumers commit even when they are idle, and a store bills each write.
+    let commit_refresh_ms = match parts.context.partitions.deployment.disk_is_cache() {
+        true => settings.offsets_retention_check_interval_ms,
+        false => 0,
+    };
+    let keeper = settings.keeps_idle_offsets.then(|| ReadableOffsets {
+        partitions: Arc::clone(&parts.context.partitions),
+        memory: Arc::clone(&parts.memory),
+    });
+    parts.start(
+        CoordinatorOf::Groups,
+        move || {
+            let mut groups = Groups::new(Arc::clone(&settings), Arc::clone(&metrics));
+            groups.expiry.commit_refresh_ms = commit_refresh_ms;
+            groups.expiry.keeper = keeper.clone().map(|keeper| Box::new(keeper) as _);
+            if let Some(authorizer) = &authorizer {
+                let visibility = DescribableTopics(Arc::clone(authorizer));
+                groups.consumer_topics.visibility = Some(Box::new(visibility));
+            }
+            let share = ShareGroups::new(Arc::clone(&share_settings) as _);
+            let streams = StreamsGroups::new(
+                Arc::clone(&streams_settings) as _,
+                Arc::clone(&streams_rebalances),
+            );
+            GroupShard::new(groups, share, streams)
+        },
+        |coordinators, shard, effect| match effect {
+            ShardEffect::Groups(effect) => coordinators.run_group_effect(shard, effect),
+            // Detached: the task ends when it has delivered the result.
+            ShardEffect::Share(change) => {
+                drop(env::spawn(coordinators.change_share_state(shard, change)))
+            }
+        },
+    )
+}
+
+impl Coordinators {
+    /// Creates `__consumer_offsets` if it does not exist.
+    pub fn ensure_group_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
+        self.ensure_topic_of::<GroupShard>()
+    }
+
+    /// Sends a command to the shard of `group`; see [`Self::call_with`].
+    pub fn group_call(
+        self: &Arc<Self>,
+        reach: Reach,
+        group: &str,
+        command: GroupCommand,
+        caller: Bytes,
+    ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
+        let command = ShardCommand::Groups { command, caller };
+        let reply = self.call_with::<GroupShard>(reach, group, command);
+        Box::pin(async move { reply.await.map(group_reply) })
+    }
+
+    pub(super) fn call_group_shard(
+        self: &Arc<Self>,
+        group: &str,
+        command: ShardCommand,
+    ) -> BoxFuture<Result<ShardReply, CoordinatorError>> {
+        let may_use_offsets =
+            matches!(command, ShardCommand::Groups { .. } | ShardCommand::Mirror(_));
+        if !may_use_offsets || self.offset_rewind.borrow().is_done() {
+            return self.call_shard_of::<GroupShard>(group, command);
+        }
+        let this = Arc::clone(self);
+        let group = group.to_owned();
+        Box::pin(async move {
+            if !this.has_rewound_offsets_of(&group).await {
+                return Err(CallError::NotAvailable.into());
+            }
+            this.call_shard_of::<GroupShard>(&group, command).await
+        })
+    }
+
+    /// Sends a command of the mirror to the shard of `group`.
+    pub async fn mirror_call(
+        self: &Arc<Self>,
+        group: &str,
+        command: MirrorCommand,
+    ) -> Result<Result<(), ErrorCode>, CoordinatorError> {
+        match self.call_group_shard(group, ShardCommand::Mirror(command)).await? {
+            ShardReply::Mirror(result) => Ok(result),
+            other => unreachable!("{other:?} does not respond to a command of the mirror"),
+        }
+    }
+
+    /// Sends a command of the mirror to every group shard that has a log. Returns false if one has
+    /// refused it.
+    pub async fn mirror_call_each(&self, command: MirrorCommand) -> Result<bool, CoordinatorError> {
+        let replies =
+            self.call_each_shard_of::<GroupShard>(|| ShardCommand::Mirror(command.clone()));
+        let accepts =
+            |all, reply: Result<_, _>| Ok(matches!(reply?, ShardReply::Mirror(Ok(()))) && all);
+        replies.await.into_iter().try_fold(true, accepts)
+    }
+
+    /// Sends a command to every group shard that has a log. Returns the responses in shard order.
+    pub fn group_call_each(
+        &self,
+        command: impl Fn() -> GroupCommand,
+    ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
+        let replies = self.call_each_shard_of::<GroupShard>(|| command().into());
+        Box::pin(
+            async move { replies.await.into_iter().map(|reply| reply.map(group_reply)).collect() },
+        )
+    }
+
+    /// Returns an upper estimate of a group's memory, derived from the size of its shard.
+    pub fn group_state_bytes(&self, group: &str) -> usize {
+        let shard_bytes = self.state_bytes_of::<GroupShard>(group);
+        // A small group is stored packed, at no less than a tenth of its unpacked size.
+        shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
+    }
+
+    /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
+    /// coordinator.
+    fn run_group_effect(self: Arc<Self>, shard: ShardRef, effect: GroupEffect) {
+        let GroupEffect::VerifyTransaction(requested) = effect;
+        let VerifyTransaction { errand: effect, transactional_id, producer, version } = requested;
+        let offsets_partition = TopicPartition {
+            topic: TopicName::new(CONSUMER_OFFSETS)
+                .expect("the name of the internal topic is valid"),
+            partition: shard.index,
+        };
+        let partitions = Partitions {
+            id: transactional_id,
+            producer,
+            partitions: vec![offsets_partition],
+            version,
+        };
+        // Detached: the task ends when it has delivered the result, which the shard accepts at any
+        // time.
+        drop(env::spawn(async move {
+            let result = self.verify_transaction(partitions).await;
+            let producer = producer.id;
+            let verified =
+                GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
+            // A shard that was unloaded in the meantime no longer has the pending request.
+            let _ = self.groups.call_in(shard, verified.into()).await;
+        }));
+    }
+
+    /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
+    /// Everything that was acknowledged is in the log.
+    pub fn stop_groups(&self) {
+        self.has_stopped_groups.store(true, Ordering::Release);
+        self.groups.close();
+    }
+
+    /// True if a client may have been told that this broker of a cluster coordinates `group`. That
+    /// may have been its previous run.
+    pub fn may_have_coordinated(&self, group: &str) -> bool {
+        let has_hosted = |shard| self.groups.has_hosted(shard);
+        self.persistence.can_be_deposed()
+            && (self.has_stopped_groups.load(Ordering::Acquire)
+                || self.persistence.has_just_joined()
+                || self.group_shard(group).is_some_and(has_hosted))
+    }
+
+    /// Returns true if the consumer protocol (KIP-848) is supported: the `group.version` feature is
+    /// finalized and the config allows it. A cluster created by an older Kafka is not upgraded
+    /// automatically, because its operator may want to roll back.
+    pub fn supports_consumer_protocol(&self) -> bool {
+        let is_finalized =
+            self.metadata.image().features.get(GROUP_VERSION).is_some_and(|&level| level >= 1);
+        is_finalized && self.is_protocol_enabled("consumer")
+    }
+
+    /// See [`GroupSettings::starts_new_partitions`].
+    pub fn starts_new_partitions(&self) -> bool {
+        Layers::from_statics(&self.settings.statics).flag(PROTECT_POSITIONS)
+    }
+
+    pub(super) fn is_protocol_enabled(&self, name: &str) -> bool {
+        let none = Overrides::new();
+        let protocols = self.settings.layers(&none, &none).list(REBALANCE_PROTOCOLS);
+        protocols.iter().any(|protocol| protocol == name)
+    }
+
+    /// Returns the partition of `__consumer_offsets` that stores a group, or `None` if the topic
+    /// does not exist yet.
+    pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
+        self.shard_of::<GroupShard>(group)
+    }
+}
+
+fn group_reply(reply: ShardReply) -> GroupReply {
+    match reply {
+        ShardReply::Groups(reply) => reply,
+        other @ (ShardReply::Share(_)
+        | ShardReply::Streams(_)
+        | ShardReply::RewindOffsets
+        | ShardReply::Mirror(_)) => {
+            unreachable!("{other:?} does not respond to a group command")
+        }
+    }
+}

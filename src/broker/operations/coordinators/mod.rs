@@ -1,0 +1,192 @@
+//! The component that hosts the group and transaction coordinators. Their state machines are in
+//! `highwater_coordinator`; this module connects them to partitions and routes requests to their
+//! shards.
+//!
+//! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
+//!   partition of an internal topic.
+//! - `placement` says which broker of a cluster has a shard, and `tenure` for how long.
+//!   `forwarding` sends the requests of the gateway there.
+//! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
+//!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
+//! - `transactions` is the entry point for transactions, and writes transaction markers.
+//! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
+//!   connects it with the other brokers of a cluster, by `share_messages`.
+//! - `producer_ids` allocates producer ids.
+//! - `backlog` reads the high watermarks for lag, and for `empty_partitions`.
+
+mod backlog;
+mod empty_partitions;
+mod forwarding;
+mod group_lag;
+mod group_metrics;
+mod groups;
+pub mod idle_connections;
+mod idle_offsets;
+mod offset_rewind;
+mod placement;
+mod producer_ids;
+pub mod regex_rights;
+mod shard_log;
+mod shards;
+mod share_groups;
+mod share_lag;
+mod share_messages;
+mod share_peers;
+mod share_state;
+mod streams_groups;
+mod tenure;
+mod transactions;
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+
+use highwater_broker_partitions::context::Context;
+use highwater_broker_partitions::persistence::Persistence;
+use highwater_broker_partitions::registry::PartitionRegistry;
+use highwater_broker_peers::Routes;
+use highwater_broker_peers::router::Router;
+use highwater_config::{BrokerSettings, Layers};
+use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupSettings;
+use highwater_coordinator::runtime::{Coordinator, StateMemory};
+use highwater_coordinator::transactions::{TransactionSettings, TransactionShard};
+use highwater_env::{Env, Shutdown};
+use highwater_metadata::MetadataStore;
+use highwater_observe::Counter;
+use tokio::sync::watch;
+
+pub use self::forwarding::ShardRetries;
+pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
+pub use self::group_metrics::GroupScrape;
+pub use self::groups::GROUP_VERSION;
+use self::idle_connections::IdleConnections;
+use self::offset_rewind::OffsetRewind;
+use self::producer_ids::ProducerIds;
+pub use self::shards::Coordinated;
+pub use self::shards::CoordinatorError;
+use self::shards::CoordinatorParts;
+pub use self::share_groups::SharePosition;
+pub use self::share_lag::{ShareGroupLag, SharePartitionLag};
+use self::share_state::ShareCoordinator;
+pub use self::share_state::ShareStateError;
+pub use self::transactions::{
+    DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
+};
+use self::transactions::{Gate, MarkerWriter};
+use super::admin::Admin;
+use super::admin::configs::BrokerConfigs;
+
+/// Owns the group coordinator, the transaction coordinator and the producer id allocator.
+#[derive(Debug)]
+pub struct Coordinators {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    shutdown: Shutdown,
+    /// Creates the internal topics on first use, as long as the broker exists.
+    admin: Weak<Admin>,
+    groups: Arc<Coordinator<GroupShard>>,
+    has_stopped_groups: AtomicBool,
+    pub idle_connections: IdleConnections,
+    offset_rewind: watch::Sender<OffsetRewind>,
+    streams_rebalances: Arc<Counter>,
+    transactions: Arc<Coordinator<TransactionShard>>,
+    transaction_settings: Arc<TransactionSettings>,
+    transaction_gate: watch::Sender<Gate>,
+    share_state: ShareCoordinator,
+    marker_writer: MarkerWriter,
+    producer_ids: Arc<ProducerIds>,
+    latest_inits: transactions::LatestInits,
+    router: Arc<Router>,
+    persistence: Arc<dyn Persistence>,
+}
+
+highwater_env::thread_safe! { Coordinators {
+    env, settings, metadata, partitions, shutdown, admin, groups, streams_rebalances,
+    transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
+    latest_inits, router, persistence, offset_rewind, has_stopped_groups, idle_connections,
+}}
+
+impl Coordinators {
+    /// Creates the coordinators without loading any shard. `memory` accounts for their state.
+    pub fn new(context: &Context, memory: &Arc<StateMemory>, admin: &Arc<Admin>) -> Arc<Self> {
+        let Context { env, settings, metadata, partitions, shutdown, .. } = context.clone();
+        let producer_ids = ProducerIds::new(Arc::clone(&metadata));
+        let configs = BrokerConfigs::at(&settings, &metadata.image());
+        let transaction_settings = Arc::new(TransactionSettings::of(configs.layers()));
+        Arc::new_cyclic(|this| {
+            let parts = CoordinatorParts {
+                context: context.clone(),
+                memory: Arc::clone(memory),
+                coordinators: Weak::clone(this),
+            };
+            let streams_rebalances = Arc::default();
+            let groups = start_groups(parts.clone(), &settings, Arc::clone(&streams_rebalances));
+            let share_state = ShareCoordinator::start(parts.clone());
+            let transactions = transactions::start(
+                parts,
+                Arc::clone(&transaction_settings),
+                Arc::clone(&producer_ids),
+            );
+            Self {
+                env,
+                settings,
+                metadata,
+                partitions,
+                shutdown,
+                admin: Arc::downgrade(admin),
+                groups,
+                has_stopped_groups: AtomicBool::new(false),
+                idle_connections: IdleConnections::default(),
+                offset_rewind: watch::Sender::new(OffsetRewind::DONE),
+                streams_rebalances,
+                transactions,
+                transaction_settings,
+                transaction_gate: watch::Sender::default(),
+                share_state,
+                marker_writer: MarkerWriter::default(),
+                producer_ids,
+                latest_inits: transactions::LatestInits::default(),
+                router: Arc::clone(&context.router),
+                persistence: Arc::clone(&context.persistence),
+            }
+        })
+    }
+
+    pub fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, |this, _, request| this.serve_markers(request));
+        routes.add(self, |this, _, request| this.serve_verification(request));
+        routes.add(self, |this, _, request| this.serve_backlogs(request));
+        routes.add(self, |this, _, request| this.serve_outcomes(request));
+        routes.add(self, |this, _, request| this.serve_shard_call(request));
+        routes.add(self, |this, _, request| this.serve_share_state(request));
+        routes.add(self, |this, _, request| this.serve_reload(request));
+        routes.add(self, |this, _, request| this.serve_dead_letter_search(request));
+    }
+}
+
+fn start_groups(
+    parts: CoordinatorParts,
+    settings: &BrokerSettings,
+    streams_rebalances: Arc<Counter>,
+) -> Arc<Coordinator<GroupShard>> {
+    let metadata = Arc::clone(&parts.context.metadata);
+    let layers = Layers::from_statics(&settings.statics);
+    let settings = Arc::new(GroupSettings::of(settings.node_id, layers));
+    let groups = groups::start(parts, settings, streams_rebalances);
+    subscribe_to_metadata(&metadata, &groups);
+    groups
+}
+
+/// Notifies the group coordinator when topics or configs change.
+fn subscribe_to_metadata(metadata: &MetadataStore, groups: &Arc<Coordinator<GroupShard>>) {
+    let groups = Arc::downgrade(groups);
+    metadata.subscribe(Box::new(move |before, after| {
+        let same = Arc::ptr_eq(&before.topics, &after.topics)
+            && Arc::ptr_eq(&before.configs, &after.configs);
+        if !same && let Some(groups) = groups.upgrade() {
+            groups.image_changed();
+        }
+    }));
+}

@@ -1,0 +1,95 @@
+//! Transaction verification (KIP-890) by a partition leader that is not the coordinator.
+//!
+//! A response may be outdated when it arrives. As on a single node, the verification guard covers
+//! that: the leader takes it before it sends the request, and any marker invalidates it. A deposed
+//! coordinator does not respond, because a request is served only after a confirmation.
+
+use std::sync::Arc;
+
+use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::router::Router;
+use highwater_coordinator::TransactionalId;
+use highwater_coordinator::forwarding::NamedPartition;
+use highwater_coordinator::transactions::{Partitions, TransactionError};
+use highwater_env::{BoxFuture, Step};
+use highwater_types::error_code::ErrorCode;
+use highwater_types::wire::wire_structs;
+use highwater_types::{
+    BrokerId, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
+};
+
+use crate::coordinators::Coordinators;
+
+wire_structs! {
+    /// Verifies the partitions in transaction version 1, and adds them in version 2.
+    struct VerifyPartitions {
+        transactional_id: String,
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        is_version_2: bool,
+        partitions: Vec<NamedPartition>,
+    }
+}
+
+impl PeerRequest for VerifyPartitions {
+    const KEY: i16 = 1;
+    /// One for each partition, in order. Empty if the request is invalid.
+    type Response = Vec<ErrorCode>;
+}
+
+/// Every failure of the call is [`TransactionError::NotAvailable`], which the producer retries.
+pub(super) fn verify_at(
+    router: &Router,
+    coordinator: BrokerId,
+    request: &Partitions,
+) -> BoxFuture<Vec<Result<(), TransactionError>>> {
+    let count = request.partitions.len();
+    let response = router.call(coordinator, VerifyPartitions::new(request));
+    Box::pin(async move {
+        match response.await {
+            Ok(codes) if codes.len() == count => {
+                codes.into_iter().map(TransactionError::check_error_code).collect()
+            }
+            _ => vec![Err(TransactionError::NotAvailable); count],
+        }
+    })
+}
+
+impl Coordinators {
+    pub(in crate::coordinators) fn serve_verification(
+        self: &Arc<Self>,
+        request: VerifyPartitions,
+    ) -> Step<Vec<ErrorCode>> {
+        let Some(request) = request.parse() else { return Step::Now(Vec::new()) };
+        let results = self.verify_locally(request);
+        let code_of = |result: Result<(), TransactionError>| {
+            result.map_or_else(TransactionError::to_error_code, |()| ErrorCode::None)
+        };
+        Step::later(async move { results.await.into_iter().map(code_of).collect() })
+    }
+}
+
+impl VerifyPartitions {
+    fn new(request: &Partitions) -> Self {
+        Self {
+            transactional_id: request.id.as_str().to_owned(),
+            producer_id: request.producer.id,
+            producer_epoch: request.producer.epoch,
+            is_version_2: request.version == TransactionVersion::V2,
+            partitions: request.partitions.iter().map(NamedPartition::from).collect(),
+        }
+    }
+
+    fn parse(&self) -> Option<Partitions> {
+        Some(Partitions {
+            id: TransactionalId::new(&self.transactional_id),
+            producer: ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch },
+            partitions: self.partitions.iter().map(NamedPartition::parse).collect::<Option<_>>()?,
+            version: if self.is_version_2 {
+                TransactionVersion::V2
+            } else {
+                TransactionVersion::V1
+            },
+        })
+    }
+}

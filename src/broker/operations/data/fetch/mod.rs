@@ -1,0 +1,294 @@
+//! Fetch: a first attempt from memory, file reads on the blocking pool, and a delayed fetch if
+//! there is too little data.
+//!
+//! A delayed fetch waits in `DataPlane::fetch_delayed`, registered in the purgatory of each of its
+//! partitions (`partition::purgatory`).
+//!
+//! - `plan` checks offsets and epochs, and applies the byte limits.
+//! - `read` makes one pass over the partitions.
+//! - `sessions` holds the incremental fetch sessions, and `incremental` fetches within one.
+
+mod incremental;
+mod metrics;
+mod plan;
+mod read;
+pub mod sessions;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_broker_partitions::partition::{DelayedFetch, FetchPurgatory};
+use highwater_broker_partitions::registry::{Lookup, Readable};
+use highwater_env::{Step, off_thread};
+use highwater_log::{AbortedTransaction, Isolation, LeaderEpochs, Slice};
+use highwater_observe::ReadFrom;
+use highwater_storage::remote::without_waiting;
+use highwater_types::{LeaderEpoch, Offset};
+
+pub use self::incremental::SessionFetched;
+use self::metrics::DelayedFetchTimer;
+pub use self::plan::{
+    EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_without_log,
+};
+pub use self::read::read_failed;
+use self::read::{ReadAttempt, ReadSource};
+pub(crate) use self::read::{check_served, not_leader};
+use self::sessions::SessionFetch;
+use super::DataPlane;
+
+/// A fetch that has waited this long completes early if other requests are waiting for memory,
+/// because it and the later requests of its connection may be holding some.
+const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
+
+/// A fetch that has only downloads to wait for fails after this time. Clients allow 30 seconds.
+pub const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A Fetch request whose session is resolved and whose partitions have been looked up.
+#[derive(Debug)]
+pub struct Fetch {
+    /// The longest time to wait for `bytes_min`.
+    pub wait: Duration,
+    /// The fetch is delayed until this many bytes are available.
+    pub bytes_min: usize,
+    /// The size limit of the response. The first batch is returned even if it is larger.
+    pub bytes_max: usize,
+    /// Whether a consumer or a replica is fetching.
+    pub reader: Reader,
+    /// The consumer's isolation level.
+    pub isolation: Isolation,
+    /// The partitions, in the order in which they are read.
+    pub partitions: Vec<FetchPartition>,
+}
+
+/// The request for one partition.
+#[derive(Clone, Debug)]
+pub struct FetchPartition {
+    pub partition: Lookup,
+    /// The fetch offset.
+    pub offset: Offset,
+    /// The leader epoch known to the consumer, or -1.
+    pub current_leader_epoch: LeaderEpoch,
+    /// The epoch of the last record that the consumer fetched (KIP-595), or -1.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// The size limit for this partition.
+    pub bytes_max: usize,
+}
+
+/// The response for one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Fetched {
+    /// The exclusive upper bound for read_uncommitted consumers.
+    pub high_watermark: Offset,
+    /// The exclusive upper bound for read_committed consumers.
+    pub last_stable_offset: Offset,
+    pub log_start: Offset,
+    /// Set, instead of records, if the consumer's log has diverged.
+    pub diverging: Option<EpochEnd>,
+    /// For the `last_fetched_epoch` of a later fetch. Unknown for another broker's partition.
+    pub epochs: Option<LeaderEpochs>,
+    /// The aborted transactions that a read_committed consumer must skip; `None` for
+    /// read_uncommitted.
+    pub aborted: Option<Vec<AbortedTransaction>>,
+    /// The records, possibly empty.
+    pub records: Slice,
+}
+
+/// The result for each partition, in request order.
+pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
+
+impl DataPlane {
+    /// Reads records, delaying the fetch if fewer than `bytes_min` are available. Dropping the
+    /// future cancels the wait.
+    pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
+        let attempt = self.first_attempt(&request);
+        if attempt.is_final(&request) || request.partitions.is_empty() {
+            return Step::Now(self.record_metrics(&request, attempt));
+        }
+        let this = Arc::clone(self);
+        Step::later(async move {
+            let (request, attempt) = this.fetch_delayed(request, attempt, None).await;
+            this.record_metrics(&request, attempt)
+        })
+    }
+
+    fn first_attempt(&self, request: &Fetch) -> ReadAttempt {
+        self.metrics.reads.of(ReadFrom::Memory).increment();
+        read::attempt(request, ReadSource::Cached)
+    }
+
+    fn record_metrics(&self, request: &Fetch, attempt: ReadAttempt) -> FetchedPartitions {
+        for (requested, result) in request.partitions.iter().zip(&attempt.results) {
+            if let (Lookup::Open(partition), Ok(fetched)) = (&requested.partition, result)
+                && fetched.records.len > 0
+            {
+                partition.count_read(fetched.records.len);
+            }
+        }
+        metrics::record_fetch(&self.metrics, &attempt.results);
+        attempt.results
+    }
+
+    /// Completes a fetch that needs files or more data: reads, waits in the purgatory, and reads
+    /// again. Returns the last attempt with its request, to which changed partitions of `session`
+    /// are added.
+    async fn fetch_delayed(
+        &self,
+        request: Fetch,
+        first: ReadAttempt,
+        mut session: Option<&mut SessionFetch>,
+    ) -> (Arc<Fetch>, ReadAttempt) {
+        let mut request = Arc::new(request);
+        let mut attempt = first;
+        let deadline = self.wait_deadline(request.wait);
+        tokio::pin!(deadline);
+        let mut has_expired = false;
+        let mut downloads = None;
+        let mut download_deadline = None;
+        loop {
+            if !attempt.is_complete() {
+                self.metrics.reads.of(ReadFrom::Files).increment();
+                let lookups = request.partitions.iter().map(|requested| &requested.partition);
+                self.partitions.open_parallel(lookups).await;
+                downloads = Some(self.partitions.watch_downloads());
+                (request, attempt) = read_on_blocking_pool(request).await;
+            }
+            if !attempt.is_starved() && (attempt.satisfies(&request) || has_expired) {
+                return (request, attempt);
+            }
+            let registration = PurgatoryRegistration::register(&request, &attempt);
+            if let Some(changes) = session.as_deref().and_then(SessionFetch::changes) {
+                changes.wake_on_change(&registration.delayed_fetch);
+            }
+            // Check again after registering, because an append since the read has woken no waiter.
+            if attempt.is_outdated(&request) {
+                registration.delayed_fetch.add(usize::MAX);
+            }
+            match downloads.as_mut().filter(|_| attempt.is_downloading()) {
+                Some(downloads) => {
+                    let limit = download_deadline
+                        .get_or_insert_with(|| Box::pin(self.env.clock.sleep(DOWNLOAD_WAIT_MAX)));
+                    tokio::select! {
+                        biased;
+                        () = limit => attempt.fail_downloads(),
+                        () = deadline.as_mut(), if !has_expired => has_expired = true,
+                        () = downloads.ended() => {}
+                        () = registration.delayed_fetch.satisfied() => {}
+                    }
+                    if !attempt.is_downloading() {
+                        drop(registration);
+                        return (request, attempt);
+                    }
+                }
+                None => {
+                    // The results are read again, and are most of the memory of a waiting fetch.
+                    attempt.results = Vec::new();
+                    has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await
+                }
+            }
+            drop(registration);
+            if let Some(session) = session.as_deref_mut()
+                && session.refresh()
+            {
+                request = Arc::new(self.build_session_fetch(session, &request));
+            }
+            attempt = read::attempt(&request, ReadSource::Cached);
+        }
+    }
+
+    /// Returns a future that completes after `wait`, or earlier under memory pressure.
+    fn wait_deadline(&self, wait: Duration) -> impl Future<Output = ()> + Send {
+        let deadline = self.env.clock.sleep(wait);
+        async move {
+            let pressure = async {
+                self.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
+                self.budget.wait_for_waiter().await;
+            };
+            tokio::select! {
+                biased;
+                () = deadline => {}
+                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
+            }
+        }
+    }
+
+    /// Waits until the delayed fetch is satisfied or the deadline passes. Returns true for the
+    /// deadline.
+    async fn wait_in_purgatory(
+        &self,
+        registration: &PurgatoryRegistration<'_>,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+    ) -> bool {
+        let _waiting = DelayedFetchTimer::begin(self);
+        tokio::select! {
+            biased;
+            () = deadline => true,
+            () = registration.delayed_fetch.satisfied() => false,
+        }
+    }
+}
+
+/// Opens the closed logs and reads from files.
+async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, ReadAttempt) {
+    off_thread(move || {
+        let request = open_closed(request);
+        let attempt = without_waiting(|| read::attempt(&request, ReadSource::Files));
+        (request, attempt)
+    })
+    .await
+}
+
+fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
+    let is_closed = |requested: &FetchPartition| matches!(requested.partition, Lookup::Closed(_));
+    if !request.partitions.iter().any(is_closed) {
+        return request;
+    }
+    // This is the only reference, because the fetch is not registered anywhere during a read.
+    if let Some(request) = Arc::get_mut(&mut request) {
+        for requested in &mut request.partitions {
+            if let Lookup::Closed(closed) = &requested.partition
+                && let Readable::OnDisk = closed.readable()
+                && let Ok(partition) = closed.ensure_open()
+            {
+                requested.partition = Lookup::Open(partition);
+            }
+        }
+    }
+    request
+}
+
+/// A delayed fetch's registration in the purgatories of its partitions, removed on drop.
+struct PurgatoryRegistration<'a> {
+    delayed_fetch: Arc<DelayedFetch>,
+    request: &'a Fetch,
+}
+
+impl<'a> PurgatoryRegistration<'a> {
+    fn register(request: &'a Fetch, attempt: &ReadAttempt) -> Self {
+        let delayed_fetch = DelayedFetch::new(request.bytes_min.saturating_sub(attempt.bytes));
+        for (requested, result) in request.partitions.iter().zip(&attempt.results) {
+            if let Some(purgatory) = purgatory_of(requested) {
+                let bytes_read = result.as_ref().map_or(0, |fetched| fetched.records.len);
+                let bytes_left = requested.bytes_max.saturating_sub(bytes_read);
+                purgatory.register(&delayed_fetch, request.isolation, bytes_left);
+            }
+        }
+        Self { delayed_fetch, request }
+    }
+}
+
+impl Drop for PurgatoryRegistration<'_> {
+    fn drop(&mut self) {
+        for purgatory in self.request.partitions.iter().filter_map(purgatory_of) {
+            purgatory.deregister(&self.delayed_fetch);
+        }
+    }
+}
+
+fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
+    match &requested.partition {
+        Lookup::Open(partition) => Some(partition.purgatory()),
+        Lookup::Closed(closed) => Some(closed.purgatory()),
+        Lookup::Unknown => None,
+    }
+}

@@ -1,0 +1,98 @@
+//! The data plane (Kafka's `ReplicaManager`, without replication): the requests that write, read
+//! and delete records.
+//!
+//! - `produce`: Produce, including transaction verification.
+//! - `fetch`: Fetch, including delayed fetches and incremental fetch sessions.
+//! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch.
+//! - `delete_records`: DeleteRecords.
+//! - `cache_eviction` drops the read caches when memory is short.
+
+mod cache_eviction;
+pub mod delete_records;
+pub mod fetch;
+pub mod list_offsets;
+mod metrics;
+pub mod produce;
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use highwater_broker_partitions::context::Context;
+use highwater_broker_partitions::dynamic_config::DynamicConfig;
+use highwater_broker_partitions::log_dir::stalls::StallDetector;
+use highwater_broker_partitions::persistence::Persistence;
+use highwater_broker_partitions::registry::PartitionRegistry;
+use highwater_broker_partitions::scheduler::Scheduler;
+use highwater_config::BrokerSettings;
+use highwater_env::{ByteBudget, Env};
+use highwater_metadata::MetadataStore;
+use highwater_observe::{Metrics, RackBytes};
+
+use self::fetch::sessions::FetchSessions;
+use self::produce::{SchemaCache, SchemaIds};
+use super::coordinators::Coordinators;
+
+/// Serves the requests that write, read and delete records.
+#[derive(Debug)]
+pub struct DataPlane {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    dynamic_config: Arc<DynamicConfig>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    scheduler: Arc<Scheduler>,
+    budget: Arc<ByteBudget>,
+    metrics: Arc<Metrics>,
+    /// Verifies transactional batches.
+    coordinators: Arc<Coordinators>,
+    fetch_sessions: FetchSessions,
+    stalls: StallDetector,
+    pub refusal_memory: Arc<produce::RefusalMemory>,
+    persistence: Arc<dyn Persistence>,
+    is_evicting_caches: AtomicBool,
+    pub rack_bytes: RackBytes,
+    /// Set when the gateway starts.
+    pub schema_ids: OnceLock<Arc<dyn SchemaIds>>,
+    /// Set in a cluster.
+    schema_cache: Option<Arc<SchemaCache>>,
+}
+
+impl DataPlane {
+    pub fn new(
+        context: &Context,
+        coordinators: Arc<Coordinators>,
+        fetch_sessions: FetchSessions,
+    ) -> Arc<Self> {
+        let Context {
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            budget,
+            metrics,
+            persistence,
+            ..
+        } = context.clone();
+        Arc::new(Self {
+            refusal_memory: produce::RefusalMemory::new(&budget),
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            budget,
+            metrics,
+            coordinators,
+            fetch_sessions,
+            stalls: StallDetector::default(),
+            rack_bytes: RackBytes::default(),
+            persistence,
+            is_evicting_caches: AtomicBool::new(false),
+            schema_ids: OnceLock::new(),
+            schema_cache: SchemaCache::new(context),
+        })
+    }
+}

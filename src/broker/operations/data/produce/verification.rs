@@ -1,0 +1,236 @@
+//! Transaction verification before an append (KIP-890; the first part of Kafka's
+//! `ReplicaManager.handleProduceAppend`, and its `AddPartitionsToTxnManager`).
+//!
+//! A batch is admitted if its producer's transaction is already open in the partition, which takes
+//! one check under the partition's lock. That check also rejects a stale producer epoch. All other
+//! partitions of the request go to the coordinator in one call, while the connection's next request
+//! waits: transaction version 1 verifies that they were added, and version 2 adds them. The batch
+//! carries the verification guard taken before the call, so a response that a transaction marker
+//! has overtaken cannot open a transaction.
+
+use std::sync::Arc;
+
+use highwater_broker_partitions::registry::Lookup;
+use highwater_coordinator::transactions::{Partitions, TransactionError};
+use highwater_env::{BoxFuture, Step, off_thread};
+use highwater_log::{Admission, StaleEpoch, VerificationGuard, validate_framing};
+use highwater_records::batch::BatchHeader;
+use highwater_types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion};
+
+use super::{Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced};
+use crate::data::DataPlane;
+
+/// How often verification is repeated because a marker arrived before the coordinator's response.
+/// Once is normal when a producer starts its next transaction immediately.
+const INVALIDATIONS_MAX: usize = 3;
+
+/// A producer and the transaction in which it writes.
+#[derive(Clone, Debug)]
+struct TransactionalProducer {
+    producer: ProducerIdAndEpoch,
+    transaction: ProduceTransaction,
+}
+
+/// A partition in which the transaction is not open yet.
+#[derive(Debug, PartialEq, Eq)]
+struct PendingVerification {
+    /// The index of the batch in the request.
+    batch: usize,
+    partition: TopicPartition,
+    guard: VerificationGuard,
+}
+
+impl DataPlane {
+    /// Verifies the transaction where necessary, then appends.
+    pub(super) fn produce_in_transaction(
+        self: &Arc<Self>,
+        mut request: Produce,
+        transaction: ProduceTransaction,
+    ) -> Step<Produced> {
+        for batch in &mut request.batches {
+            batch.transactional = transactional_header(batch, request.zstd_allowed);
+        }
+        let Ok(producer) = producer_of(&request.batches) else {
+            let reject = |_: &ProduceBatch| Err(ProduceError::SeveralProducers);
+            return Step::Now(request.batches.iter().map(reject).collect());
+        };
+        let Some(producer) = producer else { return self.produce_admitted(request) };
+        let written = request.batches.iter().filter_map(|batch| match &batch.partition {
+            Lookup::Open(partition) => Some(partition.name()),
+            Lookup::Closed(closed) => Some(closed.name()),
+            Lookup::Unknown => None,
+        });
+        self.partitions.orphaned_transactions.record_write(producer.id, written);
+        let verifies = self.dynamic_config.get().transaction_partition_verification_enable;
+        if transaction.version == TransactionVersion::V1 && !verifies {
+            let admit = |batch: &mut ProduceBatch| batch.admission = Ok(Admission::Unverified);
+            request.batches.iter_mut().for_each(admit);
+            return self.produce_admitted(request);
+        }
+        let txn_producer = TransactionalProducer { producer, transaction };
+        let is_closed = |batch: &ProduceBatch| matches!(batch.partition, Lookup::Closed(_));
+        if !request.batches.iter().any(|batch| is_closed(batch) && batch.transactional.is_some()) {
+            return self.verify_and_append(request, txn_producer);
+        }
+        let this = Arc::clone(self);
+        Step::serial(async move {
+            let request = off_thread(move || with_open_partitions(request)).await;
+            this.verify_and_append(request, txn_producer)
+        })
+    }
+
+    fn verify_and_append(
+        self: &Arc<Self>,
+        mut request: Produce,
+        txn_producer: TransactionalProducer,
+    ) -> Step<Produced> {
+        let pending =
+            start_verifications(&mut request.batches, &txn_producer, self.env.clock.wall());
+        if pending.is_empty() {
+            return self.produce_admitted(request);
+        }
+        let this = Arc::clone(self);
+        Step::serial(async move {
+            this.verify_with_retry(&mut request.batches, &txn_producer, pending).await;
+            this.produce_admitted(request)
+        })
+    }
+
+    /// Verifies the partitions with the coordinator. In version 2, retries while the coordinator
+    /// cannot queue another request to wait for the previous transaction.
+    async fn verify_with_retry(
+        self: &Arc<Self>,
+        batches: &mut [ProduceBatch],
+        txn_producer: &TransactionalProducer,
+        mut pending: Vec<PendingVerification>,
+    ) {
+        let clock = Arc::clone(&self.env.clock);
+        let started_at = clock.monotonic();
+        let mut invalidations = 0;
+        while !pending.is_empty() {
+            let results = self.call_coordinator(txn_producer, &pending).await;
+            if txn_producer.transaction.version == TransactionVersion::V1 {
+                return apply_results(batches, &pending, results);
+            }
+            let waited = clock.monotonic().saturating_sub(started_at);
+            let is_busy = results.contains(&Err(TransactionError::ConcurrentTransactions))
+                && waited < self.settings.add_partitions_to_txn_retry_backoff_max;
+            if is_busy {
+                self.env.clock.sleep(self.settings.add_partitions_to_txn_retry_backoff).await;
+            }
+            let restarted = start_verifications(batches, txn_producer, clock.wall());
+            // If the previous transaction ended while the coordinator held this request, its marker
+            // has invalidated the guards.
+            let is_invalidated = results.iter().all(Result::is_ok) && restarted != pending;
+            invalidations += usize::from(is_invalidated);
+            if !(is_busy || is_invalidated && invalidations <= INVALIDATIONS_MAX) {
+                return apply_results(batches, &pending, results);
+            }
+            pending = restarted;
+        }
+    }
+
+    fn call_coordinator(
+        self: &Arc<Self>,
+        txn_producer: &TransactionalProducer,
+        pending: &[PendingVerification],
+    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
+        self.coordinators.verify_partitions(Partitions {
+            id: txn_producer.transaction.id.clone(),
+            producer: txn_producer.producer,
+            partitions: pending.iter().map(|verification| verification.partition.clone()).collect(),
+            version: txn_producer.transaction.version,
+        })
+    }
+}
+
+/// Stores the coordinator's result for each partition in its batch.
+fn apply_results(
+    batches: &mut [ProduceBatch],
+    pending: &[PendingVerification],
+    results: Vec<Result<(), TransactionError>>,
+) {
+    for (verification, result) in pending.iter().zip(results) {
+        let batch = &mut batches[verification.batch];
+        batch.admission = result.map(|()| Admission::Joined(verification.guard));
+        if let (Err(error), Lookup::Open(partition)) = (result, &batch.partition)
+            && let Some(header) = batch.transactional.filter(|_| !is_retriable(error))
+        {
+            partition.cancel_verification(header.producer_id, verification.guard);
+        }
+    }
+}
+
+/// Returns true for transient errors. The producer resends the batch, so the verification state
+/// must be kept to preserve the order of the batches that wait with it.
+fn is_retriable(error: TransactionError) -> bool {
+    matches!(error, TransactionError::ConcurrentTransactions | TransactionError::NotAvailable)
+}
+
+/// The request has transactional batches of several producers or epochs.
+struct SeveralProducers;
+
+/// Returns the producer of the transactional batches, if there are any.
+fn producer_of(batches: &[ProduceBatch]) -> Result<Option<ProducerIdAndEpoch>, SeveralProducers> {
+    let mut producers = batches
+        .iter()
+        .filter_map(|batch| batch.transactional)
+        .map(|header| ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch });
+    let first = producers.next();
+    if producers.all(|producer| Some(producer) == first) {
+        Ok(first)
+    } else {
+        Err(SeveralProducers)
+    }
+}
+
+/// Returns the header of a transactional batch for a known partition. Its records are validated
+/// later.
+fn transactional_header(batch: &ProduceBatch, zstd_allowed: bool) -> Option<BatchHeader> {
+    if matches!(batch.partition, Lookup::Unknown) {
+        return None;
+    }
+    let header = validate_framing(&batch.records, zstd_allowed).ok()?;
+    (header.is_transactional() && header.has_producer_id()).then_some(header)
+}
+
+/// Opens the logs of transactional batches. After a failure the append must not open the log
+/// either, because its batch is unverified and would be rejected with INVALID_TXN_STATE. Blocks.
+fn with_open_partitions(mut request: Produce) -> Produce {
+    for batch in &mut request.batches {
+        if let Lookup::Closed(closed) = &batch.partition
+            && batch.transactional.is_some()
+        {
+            let reject = |_| Lookup::Closed(closed.after_failed_open());
+            batch.partition = closed.ensure_open().map_or_else(reject, Lookup::Open);
+        }
+    }
+    request
+}
+
+/// Starts verification in each partition where the transaction is not open yet. If a partition has
+/// seen a newer epoch of the producer, the batch is fenced without calling the coordinator, and
+/// that error takes precedence.
+fn start_verifications(
+    batches: &mut [ProduceBatch],
+    txn_producer: &TransactionalProducer,
+    now: Timestamp,
+) -> Vec<PendingVerification> {
+    let begin = |(index, batch): (usize, &mut ProduceBatch)| {
+        let Lookup::Open(partition) = &batch.partition else { return None };
+        let sequence = batch.transactional?.base_sequence;
+        let version = txn_producer.transaction.version;
+        match partition.start_verification(txn_producer.producer, sequence, version, now) {
+            Ok(guard) => Some(PendingVerification {
+                batch: index,
+                partition: partition.name(),
+                guard: guard?,
+            }),
+            Err(StaleEpoch) => {
+                batch.admission = Err(TransactionError::ProducerFenced);
+                None
+            }
+        }
+    };
+    batches.iter_mut().enumerate().filter_map(begin).collect()
+}

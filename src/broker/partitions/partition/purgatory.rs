@@ -1,0 +1,267 @@
+//! The delayed fetches and fetch sessions that wait on one partition (Kafka's
+//! `DelayedOperationPurgatory`, kept per partition).
+//!
+//! The partition reports how many bytes have become visible, and the purgatory credits them to each
+//! delayed fetch. An entry is removed when its fetch is satisfied or dropped.
+//!
+//! The members of a share group compete for the same records, so they wait in a queue, and an
+//! append wakes only the first. That one wakes the next if it leaves records behind.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use highwater_log::Isolation;
+use parking_lot::Mutex;
+
+use super::delayed_fetch::DelayedFetch;
+use super::fetch_watch::{Watch, Watcher, Watchers};
+
+/// The delayed fetches and session watchers of one partition.
+#[derive(Debug, Default)]
+pub struct FetchPurgatory(Mutex<Waiters>);
+
+#[derive(Debug, Default)]
+struct Waiters {
+    /// In the order of their arrival.
+    fetches: VecDeque<Registration>,
+    /// None of them is empty.
+    queues: BTreeMap<Competitors, VecDeque<Arc<DelayedFetch>>>,
+    /// The sessions in which the partition is idle; allocated on first use.
+    watchers: Option<Arc<Watchers>>,
+}
+
+/// Identifies the fetches of which only one can get a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Competitors {
+    /// The address of their share-partition.
+    pub owner: usize,
+    pub reads_committed: bool,
+}
+
+#[derive(Debug)]
+struct Registration {
+    fetch: Arc<DelayedFetch>,
+    isolation: Isolation,
+    /// How many more bytes the fetch may return from this partition. Further bytes are not
+    /// credited.
+    bytes_left: usize,
+}
+
+/// Which consumers can see more after the partition's offsets have advanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VisibilityChange {
+    /// Only the high watermark advanced: an open transaction blocks read_committed consumers.
+    Uncommitted,
+    /// The last stable offset advanced together with the high watermark.
+    All,
+    /// The last stable offset advanced over records that read_uncommitted consumers could already
+    /// see. Their size is unknown.
+    Released,
+}
+
+impl FetchPurgatory {
+    /// Registers a delayed fetch that may return up to `bytes_left` bytes from this partition.
+    pub fn register(&self, fetch: &Arc<DelayedFetch>, isolation: Isolation, bytes_left: usize) {
+        self.0.lock().fetches.push_back(Registration {
+            fetch: Arc::clone(fetch),
+            isolation,
+            bytes_left,
+        });
+    }
+
+    /// Registers a fetch that any record satisfies, behind its competitors. Once it has left the
+    /// queue, it must call [`Self::wake_next`] if records remain.
+    pub fn join_queue(&self, competitors: Competitors, fetch: &Arc<DelayedFetch>) {
+        self.0.lock().queues.entry(competitors).or_default().push_back(Arc::clone(fetch));
+    }
+
+    pub fn leave_queue(&self, competitors: Competitors, fetch: &Arc<DelayedFetch>) {
+        self.change_queue(competitors, |queue| queue.retain(|other| !Arc::ptr_eq(other, fetch)));
+    }
+
+    pub fn wake_next(&self, competitors: Competitors) {
+        self.change_queue(competitors, wake_first);
+    }
+
+    fn change_queue(
+        &self,
+        competitors: Competitors,
+        change: impl FnOnce(&mut VecDeque<Arc<DelayedFetch>>),
+    ) {
+        let queues = &mut self.0.lock().queues;
+        let Some(queue) = queues.get_mut(&competitors) else { return };
+        change(queue);
+        if queue.is_empty() {
+            queues.remove(&competitors);
+        }
+    }
+
+    /// Reports the partition's changes to a session until the returned watch is dropped.
+    pub fn watch(&self, watcher: Watcher) -> Watch {
+        self.0.lock().watchers.get_or_insert_default().add(watcher)
+    }
+
+    /// Removes one registration of a delayed fetch. Most fetches end in the order of their arrival,
+    /// so this seldom looks at the others.
+    pub fn deregister(&self, fetch: &Arc<DelayedFetch>) {
+        let fetches = &mut self.0.lock().fetches;
+        if let Some(at) = fetches.iter().position(|other| Arc::ptr_eq(&other.fetch, fetch)) {
+            fetches.remove(at);
+        }
+    }
+
+    /// Credits newly visible bytes to the delayed fetches, and completes those that are satisfied.
+    pub fn on_visible(&self, bytes: usize, change: VisibilityChange) {
+        let mut purgatory = self.0.lock();
+        if let Some(watchers) = &purgatory.watchers {
+            watchers.report(if change == VisibilityChange::Released { usize::MAX } else { bytes });
+        }
+        purgatory.fetches.retain_mut(|registration| {
+            let new_bytes = match (change, registration.isolation) {
+                (VisibilityChange::Uncommitted, Isolation::ReadCommitted) => return true,
+                // The fetch reads again, and is delayed again if it finds too little.
+                (VisibilityChange::Released, Isolation::ReadCommitted) => {
+                    registration.fetch.add(usize::MAX);
+                    return false;
+                }
+                _ => bytes,
+            };
+            let credited = new_bytes.min(registration.bytes_left);
+            registration.bytes_left -= credited;
+            registration.fetch.add(credited);
+            !registration.fetch.is_satisfied()
+        });
+        if !purgatory.queues.is_empty() {
+            purgatory.queues.retain(|competitors, queue| {
+                if !competitors.reads_committed || change != VisibilityChange::Uncommitted {
+                    wake_first(queue);
+                }
+                !queue.is_empty()
+            });
+        }
+    }
+
+    /// Wakes all fetches, because the partition failed, was deleted or has a new leader epoch.
+    pub fn wake_all(&self) {
+        let mut purgatory = self.0.lock();
+        if let Some(watchers) = &purgatory.watchers {
+            watchers.report(usize::MAX);
+        }
+        for registration in purgatory.fetches.drain(..) {
+            registration.fetch.add(usize::MAX);
+        }
+        for fetch in std::mem::take(&mut purgatory.queues).into_values().flatten() {
+            fetch.add(usize::MAX);
+        }
+    }
+
+    /// Returns the number of delayed fetches.
+    pub fn len(&self) -> usize {
+        let purgatory = self.0.lock();
+        purgatory.fetches.len() + purgatory.queues.values().map(VecDeque::len).sum::<usize>()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+fn wake_first(queue: &mut VecDeque<Arc<DelayedFetch>>) {
+    if let Some(fetch) = queue.pop_front() {
+        fetch.add(usize::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNCOMMITTED: Isolation = Isolation::ReadUncommitted;
+
+    #[test]
+    fn bytes_of_several_partitions_add_up() {
+        let fetch = DelayedFetch::new(100);
+        let a = FetchPurgatory::default();
+        let b = FetchPurgatory::default();
+        a.register(&fetch, UNCOMMITTED, 1000);
+        b.register(&fetch, UNCOMMITTED, 1000);
+        a.on_visible(60, VisibilityChange::All);
+        assert!(!fetch.is_satisfied());
+        b.on_visible(60, VisibilityChange::All);
+        assert!(fetch.is_satisfied());
+        assert!(b.is_empty(), "a completed fetch is removed");
+    }
+
+    #[test]
+    fn bytes_beyond_the_partition_limit_are_not_credited() {
+        let fetch = DelayedFetch::new(100);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, UNCOMMITTED, 30);
+        purgatory.on_visible(80, VisibilityChange::All);
+        purgatory.on_visible(80, VisibilityChange::All);
+        assert!(!fetch.is_satisfied());
+    }
+
+    #[test]
+    fn read_committed_is_not_woken_while_a_transaction_is_open() {
+        let fetch = DelayedFetch::new(1);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, Isolation::ReadCommitted, 100);
+        purgatory.on_visible(50, VisibilityChange::Uncommitted);
+        assert!(!fetch.is_satisfied());
+        purgatory.on_visible(50, VisibilityChange::All);
+        assert!(fetch.is_satisfied());
+    }
+
+    #[test]
+    fn read_committed_is_woken_when_a_transaction_ends() {
+        let committed = DelayedFetch::new(1000);
+        let uncommitted = DelayedFetch::new(1000);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&committed, Isolation::ReadCommitted, 2000);
+        purgatory.register(&uncommitted, UNCOMMITTED, 2000);
+        purgatory.on_visible(70, VisibilityChange::Released);
+        assert!(committed.is_satisfied(), "the size of the released records is unknown");
+        assert!(!uncommitted.is_satisfied());
+    }
+
+    #[test]
+    fn an_append_wakes_one_fetch_of_each_queue() {
+        let purgatory = FetchPurgatory::default();
+        let queue = |owner, reads_committed| Competitors { owner, reads_committed };
+        let fetches = [1, 1, 1, 2, 3].map(|owner| {
+            let fetch = DelayedFetch::new(1);
+            purgatory.join_queue(queue(owner, owner == 3), &fetch);
+            fetch
+        });
+        let woken = || fetches.each_ref().map(|fetch| fetch.is_satisfied());
+        purgatory.on_visible(10, VisibilityChange::Uncommitted);
+        assert_eq!(woken(), [true, false, false, true, false]);
+        purgatory.leave_queue(queue(1, false), &fetches[1]);
+        purgatory.wake_next(queue(1, false));
+        assert_eq!(woken(), [true, false, true, true, false]);
+        purgatory.wake_all();
+        assert_eq!(woken(), [true, false, true, true, true]);
+        assert!(purgatory.is_empty());
+    }
+
+    #[test]
+    fn a_failure_wakes_all_fetches() {
+        let fetch = DelayedFetch::new(usize::MAX);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, UNCOMMITTED, 0);
+        purgatory.wake_all();
+        assert!(fetch.is_satisfied());
+    }
+
+    #[test]
+    fn a_cancelled_fetch_is_removed() {
+        let cancelled = DelayedFetch::new(1);
+        let waiting = DelayedFetch::new(1);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&cancelled, UNCOMMITTED, 1);
+        purgatory.register(&waiting, UNCOMMITTED, 1);
+        purgatory.deregister(&cancelled);
+        assert_eq!(purgatory.len(), 1);
+    }
+}

@@ -1,0 +1,216 @@
+//! What the leader of a target does for the schedulers, on this broker or on others.
+//!
+//! Any request may arrive late, or from a broker that no longer leads the source. The partition's
+//! fencing tokens make that harmless.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use highwater_broker_partitions::partition::{Partition, SyncWaiter};
+use highwater_broker_partitions::registry::Lookup;
+use highwater_broker_peers::Routes;
+use highwater_broker_peers::router::{PartitionRef, is_plain_batch};
+use highwater_env::Step;
+use highwater_types::BrokerId;
+
+use super::appends::Appends;
+use super::in_doubt::search;
+use super::messages::{
+    AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, FoundRecord,
+    LeasedHold, ReleaseHolds, SearchFiring, SearchedFiring,
+};
+use super::pending_ids::find_pending_ids;
+use super::progress::describe_schedules;
+use super::unclaimed_holds::find_targets_in_doubt;
+use super::{Schedules, open};
+
+/// One request searches about this much of a log, so that it ends within its timeout.
+const SEARCH_BYTES_MAX: usize = 8 << 20;
+
+/// The longest that a round waits for its targets to sync. A slower target is then treated as
+/// failing, so that it cannot hold back the others.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter, because a search is repeated every second while its target is failing.
+const SEARCH_SYNC_TIMEOUT: Duration = Duration::from_millis(250);
+
+impl Schedules {
+    pub fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, begin_firings);
+        routes.add(self, append_firings);
+        routes.add(self, search_firing);
+        routes.add(self, release_holds);
+        routes.add(self, describe_schedules);
+        routes.add(self, find_pending_ids);
+        routes.add(self, find_targets_in_doubt);
+    }
+}
+
+fn begin_firings(
+    schedules: &Arc<Schedules>,
+    _: BrokerId,
+    BeginFirings { source, targets }: BeginFirings,
+) -> Step<Vec<BegunFiring>> {
+    let begin = move |schedules: &Schedules, target| {
+        let partition = open_target(schedules, target)?;
+        let token = partition.issue_firing_token(source);
+        Ok(BegunFiring { error: None, token, log_end_offset: partition.offsets().view.log_end })
+    };
+    let schedules = Arc::clone(schedules);
+    Step::later(async move {
+        let failed = |error| BegunFiring { error: Some(error), ..BegunFiring::default() };
+        let begun = for_each_blocking(&schedules, targets, begin).await;
+        begun.into_iter().map(|begun| begun.unwrap_or_else(failed)).collect()
+    })
+}
+
+fn append_firings(
+    schedules: &Arc<Schedules>,
+    sender: BrokerId,
+    AppendFirings { source, firings }: AppendFirings,
+) -> Step<Vec<AppendedFiring>> {
+    let schedules = Arc::clone(schedules);
+    let holder = local_source(&schedules, sender, source);
+    let backpressure = schedules.persistence.backpressure();
+    Step::later(async move {
+        if let Some(backpressure) = backpressure {
+            backpressure.await;
+        }
+        let append =
+            move |schedules: &Schedules, firing| append(schedules, source, &holder, firing);
+        let appended = for_each_blocking(&schedules, firings, append).await;
+        let waiter = SyncWaiter::new();
+        appended.iter().flatten().for_each(|appends| appends.request_sync(&waiter));
+        let _ = schedules.router.clock().timeout(SYNC_TIMEOUT, waiter.completed()).await;
+        let result =
+            |appends: Result<Appends, String>| match appends.and_then(|appends| appends.result()) {
+                Ok(offsets) => AppendedFiring { error: None, offsets },
+                Err(error) => AppendedFiring { error: Some(error), offsets: Vec::new() },
+            };
+        appended.into_iter().map(result).collect()
+    })
+}
+
+/// Blocks.
+fn append(
+    schedules: &Schedules,
+    source: PartitionRef,
+    holder: &Weak<Partition>,
+    firing: FiringBatches,
+) -> Result<Appends, String> {
+    let partition = open_target(schedules, firing.target)?;
+    if !firing.batches.iter().all(|batch| is_plain_batch(batch)) {
+        return Err(format!("a batch for {} is malformed", partition.name()));
+    }
+    let Some(_admitted) = partition.admit_firing(source, holder, &firing.token) else {
+        return Err(format!("the firing was fenced by {}", partition.name()));
+    };
+    let mut appends = Appends::to(Arc::clone(&partition));
+    appends.append(
+        firing.batches.into_iter().map(|batch| Ok(batch.into())),
+        schedules.env.clock.as_ref(),
+    );
+    Ok(appends)
+}
+
+fn search_firing(
+    schedules: &Arc<Schedules>,
+    sender: BrokerId,
+    request: SearchFiring,
+) -> Step<SearchedFiring> {
+    let schedules = Arc::clone(schedules);
+    let holder = local_source(&schedules, sender, request.source);
+    let searched = async move {
+        let this = Arc::clone(&schedules);
+        let work = move || fence_and_search(&this, &request, &holder).map_err(io::Error::other);
+        let (partition, searched) = schedules.run_blocking(&schedules.firing_threads, work).await?;
+        if let Some(last) = searched.found.last() {
+            let synced = partition.sync_to(last.target_offset.plus(1));
+            if !schedules.router.clock().timeout(SEARCH_SYNC_TIMEOUT, synced).await.unwrap_or(false)
+            {
+                return Err(io::Error::other(format!("{} has not been synced", partition.name())));
+            }
+        }
+        io::Result::Ok(searched)
+    };
+    let failed = |error: io::Error| SearchedFiring {
+        error: Some(error.to_string()),
+        ..SearchedFiring::default()
+    };
+    Step::later(async move { searched.await.unwrap_or_else(failed) })
+}
+
+/// Blocks.
+fn fence_and_search(
+    schedules: &Schedules,
+    request: &SearchFiring,
+    holder: &Weak<Partition>,
+) -> Result<(Arc<Partition>, SearchedFiring), String> {
+    let partition = open_target(schedules, request.target)?;
+    let token = partition.fence_firings(request.source, holder, request.from);
+    let token = token.ok_or_else(|| format!("{} is being appended to", partition.name()))?;
+    // Taken after the fence, so it has every record that was admitted.
+    let view = partition.offsets().view;
+    let source = (request.source_topic.as_str(), request.source.index);
+    let searched = search(&view, source, &request.records, request.from, SEARCH_BYTES_MAX);
+    partition.files_were_read();
+    let (found, next_offset) =
+        searched.map_err(|error| format!("cannot read {}: {error}", partition.name()))?;
+    if partition.is_released() {
+        return Err(format!("{} is moving to another broker", partition.name()));
+    }
+    let record = |(source_offset, target_offset)| FoundRecord { source_offset, target_offset };
+    let searched = SearchedFiring {
+        error: None,
+        token,
+        found: found.into_iter().map(record).collect(),
+        next_offset,
+        log_start_offset: view.log_start,
+        log_end_offset: view.log_end,
+    };
+    Ok((partition, searched))
+}
+
+fn release_holds(
+    schedules: &Arc<Schedules>,
+    _: BrokerId,
+    request: ReleaseHolds,
+) -> Step<Vec<bool>> {
+    let release = |LeasedHold { target, token }: &LeasedHold| {
+        let found = schedules.partitions.find_by_id(target.topic_id, target.index);
+        let Lookup::Open(partition) = found else { return false };
+        partition.release_firing_hold(request.source, token);
+        true
+    };
+    Step::Now(request.holds.iter().map(release).collect())
+}
+
+/// The schedule partition, if its scheduler on this broker has sent the request.
+fn local_source(schedules: &Schedules, sender: BrokerId, source: PartitionRef) -> Weak<Partition> {
+    match schedules.partitions.find_by_id(source.topic_id, source.index) {
+        Lookup::Open(partition) if sender == schedules.node_id => Arc::downgrade(&partition),
+        _ => Weak::new(),
+    }
+}
+
+/// Blocks.
+fn open_target(schedules: &Schedules, target: PartitionRef) -> Result<Arc<Partition>, String> {
+    match schedules.partitions.find_by_id(target.topic_id, target.index) {
+        found if found.lacks_leader() => Err("the leader of the partition is changing".to_owned()),
+        found => open(found).map_err(|error| error.to_string()),
+    }
+}
+
+/// Handles all items in one piece of work on the blocking pool.
+async fn for_each_blocking<I: Send + 'static, T: Send + 'static>(
+    schedules: &Arc<Schedules>,
+    items: Vec<I>,
+    handle: impl Fn(&Schedules, I) -> Result<T, String> + Send + 'static,
+) -> Vec<Result<T, String>> {
+    let this = Arc::clone(schedules);
+    let count = items.len();
+    let work = move || Ok(items.into_iter().map(|item| handle(&this, item)).collect());
+    let stopped = |_| Err("the broker is shutting down".to_owned());
+    let handled = schedules.run_blocking(&schedules.firing_threads, work).await;
+    handled.unwrap_or_else(|_| (0..count).map(stopped).collect())
+}
