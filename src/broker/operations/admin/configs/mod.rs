@@ -3,7 +3,7 @@
 //!
 //! Overrides are stored in the metadata image; the table in `highwater_config` defines their
 //! meaning and valid values. A change is validated together with the existing overrides and written
-//! in one append to the metadata log, under [`Broker::changes`](highwater_broker::Broker::changes). That
+//! in one append to the metadata log, under [`lock_changes`](super::Admin::lock_changes). That
 //! append blocks, so changes must run on the blocking pool.
 
 mod alter;

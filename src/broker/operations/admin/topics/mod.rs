@@ -2,7 +2,7 @@
 //! validates replica assignments, and `internal` defines the internal topics.
 //!
 //! Every change is validated against the current metadata image and then written in one append to
-//! the metadata log. Both happen under [`Broker::changes`](highwater_broker::Broker::changes), so the
+//! the metadata log. Both happen under [`lock_changes`](super::Admin::lock_changes), so the
 //! image cannot change in between. The append blocks, so these operations must run on the blocking
 //! pool.
 //!
