@@ -113,13 +113,13 @@ pub struct Broker {
     /// The static config, as of startup.
     pub settings: Arc<BrokerSettings>,
     /// The effective config: the static config with dynamic overrides applied.
-    pub in_force: Arc<DynamicConfig>,
+    pub dynamic_config: Arc<DynamicConfig>,
     /// The cluster metadata.
     pub metadata: Arc<MetadataStore>,
     /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
     /// The share of the budget for large responses.
-    pub answer_memory: Arc<ResponseMemory>,
+    pub response_memory: Arc<ResponseMemory>,
     /// The share of the budget for coordinator state.
     pub coordinator_memory: Arc<StateMemory>,
     /// The broker's metrics.
@@ -128,7 +128,7 @@ pub struct Broker {
     pub health: Arc<Health>,
     /// Limits the admin requests on the blocking pool. A request that waits for a permit occupies
     /// no thread.
-    pub admin_turns: Arc<Semaphore>,
+    pub admin_permits: Arc<Semaphore>,
     /// The partitions used since startup.
     pub partitions: Arc<PartitionRegistry>,
     /// Incremental fetch sessions.
@@ -167,9 +167,9 @@ pub struct Broker {
 }
 
 highwater_env::thread_safe! { Broker {
-    env, settings, in_force, metadata, budget, answer_memory, coordinator_memory, metrics, health,
-    admin, admin_turns, partitions, fetch_sessions, moves, shutdown, tls, sasl, router, quotas,
-    telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters, share_delivery,
-    background, sync_threads, persistence, member, schedules, gateway_metrics, activity, mirror,
-    revocations,
+    env, settings, dynamic_config, metadata, budget, response_memory, coordinator_memory, metrics,
+    health, admin, admin_permits, partitions, fetch_sessions, moves, shutdown, tls, sasl, router,
+    quotas, telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters,
+    share_delivery, background, sync_threads, persistence, member, schedules, gateway_metrics,
+    activity, mirror, revocations,
 }}

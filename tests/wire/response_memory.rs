@@ -57,7 +57,7 @@ async fn concurrent_large_responses_share_the_pool_and_all_complete() {
             response.expect("a response").len()
         }));
     }
-    let memory = &broker.broker().answer_memory;
+    let memory = &broker.broker().response_memory;
     for client in clients {
         let len = client.await.expect("the task succeeds");
         assert!(len > 10_000 * 20, "{len} bytes");
@@ -117,7 +117,7 @@ async fn assert_others_are_served(broker: TestBroker, key: i16, version: i16, bo
         }
         stalled.push(peer);
     }
-    let memory = &broker.broker().answer_memory;
+    let memory = &broker.broker().response_memory;
     while memory.used_bytes() < RESPONSE_POOL_BYTES / 2 {
         assert!(ping(&mut Peer::connect(broker.address).await).await);
     }

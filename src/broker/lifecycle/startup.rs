@@ -138,7 +138,7 @@ impl Broker {
         Self {
             share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
             data_plane,
-            answer_memory: ResponseMemory::with_clock(
+            response_memory: ResponseMemory::with_clock(
                 Arc::clone(&context.budget),
                 context.settings.memory_limit_bytes,
                 Arc::clone(&context.env.clock),
@@ -154,7 +154,7 @@ impl Broker {
             revocations: Revocations::configured(&context),
             env: context.env,
             settings: context.settings,
-            in_force: context.dynamic_config,
+            dynamic_config: context.dynamic_config,
             metadata: context.metadata,
             budget: context.budget,
             metrics: context.metrics,
@@ -164,7 +164,7 @@ impl Broker {
             admin,
             schedules,
             bootstrap_loops: Mutex::default(),
-            admin_turns: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
+            admin_permits: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
             coordinator_memory,
             fetch_sessions,
             coordinators,

@@ -20,7 +20,7 @@ impl Session {
 
     /// The memory for large responses.
     pub fn response_memory(&self) -> &ResponseMemory {
-        &self.broker().answer_memory
+        &self.broker().response_memory
     }
 
     /// The memory of all coordinator state, which bounds the size of any response about it.
@@ -30,7 +30,7 @@ impl Session {
 
     /// Waits for one of the few permits to run an admin request on the blocking pool.
     pub async fn admin_permit(&self) -> OwnedSemaphorePermit {
-        let permits = Arc::clone(&self.broker().admin_turns);
+        let permits = Arc::clone(&self.broker().admin_permits);
         permits.acquire_owned().await.expect("the admin semaphore is never closed")
     }
 }

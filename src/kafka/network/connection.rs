@@ -138,7 +138,7 @@ impl Connection {
                     .of_connection(dispatch.connection()),
                 broker.budget.pool(Pool::DecodedRequests),
             ),
-            outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
+            outbox: Outbox::new(Arc::clone(&broker.response_memory)),
             idle: IdleTimer::new(&*broker.env.clock, max_idle),
             shutdown,
             broker: Arc::clone(&broker),

@@ -71,16 +71,16 @@ struct Connections {
 /// Accepts connections on `bound` and serves them with `broker`.
 pub fn serve(bound: BoundListeners, broker: Arc<Broker>) -> Server {
     let connections = Arc::new(Connections {
-        limits: ConnectionLimits::new(Arc::clone(&broker.in_force), descriptor_limit()),
+        limits: ConnectionLimits::new(Arc::clone(&broker.dynamic_config), descriptor_limit()),
         creation_rate: CreationRate::new(
-            Arc::clone(&broker.in_force),
+            Arc::clone(&broker.dynamic_config),
             Arc::clone(&broker.env.clock),
         ),
         authenticator: Authenticator::new(
             &broker.settings,
             &broker.tls,
             &broker.budget,
-            &broker.answer_memory,
+            &broker.response_memory,
             &broker.metrics,
             &broker.env.clock,
         ),

@@ -761,7 +761,7 @@ async fn unread_response_is_closed_under_memory_pressure() {
     let bench = TestBroker::start_with(settings).await;
     let mut silent = bench.connect().await;
     silent.send(&[(WITH_PERMIT, b"")]).await;
-    let memory = &bench.running.broker().answer_memory;
+    let memory = &bench.running.broker().response_memory;
     wait_until(|| memory.used_bytes() > 0).await;
     assert!(memory.take(1 << 20).await.is_some());
     assert!(matches!(silent.end().await, CloseReason::SlowReader));

@@ -219,7 +219,7 @@ impl Session {
 
     /// The effective `num.partitions`.
     pub fn default_partition_count(&self) -> usize {
-        usize::try_from(self.broker().in_force.get().num_partitions).unwrap_or(0)
+        usize::try_from(self.broker().dynamic_config.get().num_partitions).unwrap_or(0)
     }
 
     /// The most partitions that one page of topic descriptions may hold

@@ -177,7 +177,7 @@ pub(super) fn alter(broker: &Arc<Broker>, _: BrokerId, request: AlterOwnConfigs)
     let mode = if request.validate_only { Mode::ValidateOnly } else { Mode::Apply };
     let broker = Arc::clone(broker);
     Step::later(async move {
-        let permit = Arc::clone(&broker.admin_turns).acquire_owned().await;
+        let permit = Arc::clone(&broker.admin_permits).acquire_owned().await;
         let outcomes = off_thread(move || {
             let _permit = permit;
             broker.admin().alter_configs(AlterConfigs { resources, mode })

@@ -202,7 +202,7 @@ async fn load_all(
     if is_in_memory {
         return load();
     }
-    let Some(_memory) = broker.answer_memory.take(bytes).await else {
+    let Some(_memory) = broker.response_memory.take(bytes).await else {
         return (0..count).map(|_| Err(FetchError::Storage)).collect();
     };
     off_thread(load).await
