@@ -4,6 +4,9 @@
 //! a time, and does not follow partition leaders; `cluster` builds on it to do so, and
 //! `group_member` on that. Only the responses that a mirror gets pass the allocation guard
 //! that protects the broker, so make other calls only to trusted brokers.
+//!
+//! An async function is compiled in each crate that awaits it. Those that every request passes
+//! through return boxed futures, so that they are compiled once, and optimized.
 
 #![deny(unsafe_code)]
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use highwater_kafka::ErrorCode;
 use highwater_types::PartitionIndex;
 
@@ -57,21 +58,26 @@ impl Cluster {
     }
 
     /// Takes a connection out of the pool, or opens one. Makes one attempt.
-    pub(super) async fn acquire(&mut self, route: Route<'_>) -> Result<Client, ClientError> {
-        let address = match route {
-            Route::Any => return self.acquire_any().await,
-            Route::Controller => match self.controller_address().await? {
-                Some(address) => address,
-                None => return self.acquire_any().await,
-            },
-            Route::Broker(id) => self.broker_address(id)?,
-            Route::Leader(topic, partition) => {
-                self.load_leaders(topic, &[partition]).await?;
-                self.leader_address(topic, partition)?
-            }
-            Route::Coordinator(of) => self.coordinator_address(of).await?,
-        };
-        self.acquire_at(&address).await
+    pub(super) fn acquire<'a>(
+        &'a mut self,
+        route: Route<'a>,
+    ) -> BoxFuture<'a, Result<Client, ClientError>> {
+        Box::pin(async move {
+            let address = match route {
+                Route::Any => return self.acquire_any().await,
+                Route::Controller => match self.controller_address().await? {
+                    Some(address) => address,
+                    None => return self.acquire_any().await,
+                },
+                Route::Broker(id) => self.broker_address(id)?,
+                Route::Leader(topic, partition) => {
+                    self.load_leaders(topic, &[partition]).await?;
+                    self.leader_address(topic, partition)?
+                }
+                Route::Coordinator(of) => self.coordinator_address(of).await?,
+            };
+            self.acquire_at(&address).await
+        })
     }
 
     pub(super) async fn acquire_at(&mut self, address: &str) -> Result<Client, ClientError> {
@@ -147,12 +153,14 @@ impl Cluster {
         Ok(client)
     }
 
-    async fn refresh(&mut self, topics: Topics<'_>) -> Result<(), ClientError> {
-        let mut client = self.acquire_any().await?;
-        let described = client.describe(topics).await;
-        self.release(client, described.as_ref().err());
-        self.learn(&described?);
-        Ok(())
+    fn refresh<'a>(&'a mut self, topics: Topics<'a>) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let mut client = self.acquire_any().await?;
+            let described = client.describe(topics).await;
+            self.release(client, described.as_ref().err());
+            self.learn(&described?);
+            Ok(())
+        })
     }
 
     /// Caches metadata that came from the preferred broker.

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use highwater_env::SystemRandom;
 use highwater_kafka::ErrorCode;
 use highwater_security::sasl::{Login, Mechanism};
@@ -30,27 +31,32 @@ pub(super) struct Session {
 }
 
 impl Connection {
-    pub(super) async fn log_in(&mut self, login: &Login) -> Result<(), ClientError> {
-        self.select_mechanism(login.mechanism).await?;
-        let (mut message, mut pending) = login.start(&SystemRandom);
-        loop {
-            let request = SaslAuthenticateRequest::default()
-                .with_auth_bytes(Bytes::copy_from_slice(message.expose()));
-            let response: SaslAuthenticateResponse =
-                self.sasl_call(&request, AUTHENTICATE_VERSION).await?;
-            let reason = response.error_message.as_deref();
-            ClientError::check(response.error_code, reason, || self.login_subject())?;
-            match pending.step(&response.auth_bytes) {
-                Ok(Some(next)) => message = next,
-                Ok(None) => {
-                    self.session = Session::limited(login, response.session_lifetime_ms);
-                    return Ok(());
-                }
-                Err(reason) => {
-                    return Err(self.login_error(ErrorCode::SaslAuthenticationFailed, reason));
+    pub(super) fn log_in<'a>(
+        &'a mut self,
+        login: &'a Login,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            self.select_mechanism(login.mechanism).await?;
+            let (mut message, mut pending) = login.start(&SystemRandom);
+            loop {
+                let request = SaslAuthenticateRequest::default()
+                    .with_auth_bytes(Bytes::copy_from_slice(message.expose()));
+                let response: SaslAuthenticateResponse =
+                    self.sasl_call(&request, AUTHENTICATE_VERSION).await?;
+                let reason = response.error_message.as_deref();
+                ClientError::check(response.error_code, reason, || self.login_subject())?;
+                match pending.step(&response.auth_bytes) {
+                    Ok(Some(next)) => message = next,
+                    Ok(None) => {
+                        self.session = Session::limited(login, response.session_lifetime_ms);
+                        return Ok(());
+                    }
+                    Err(reason) => {
+                        return Err(self.login_error(ErrorCode::SaslAuthenticationFailed, reason));
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Logs in again if the session is about to expire. The broker allows that even afterwards, so
@@ -59,8 +65,7 @@ impl Connection {
         let Some(due) = self.session.take_if(|session| session.renewal.has_passed()) else {
             return Ok(());
         };
-        // The future is boxed so that it does not enlarge that of every request.
-        let renewed = Box::pin(self.log_in(&due.login)).await;
+        let renewed = self.log_in(&due.login).await;
         self.has_failed_login = renewed.is_err();
         renewed
     }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use highwater_env::{ByteBudget, Clock, Elapsed, SystemClock};
 use highwater_kafka::codec::declared;
@@ -73,16 +74,18 @@ type VersionRanges = HashMap<i16, (i16, i16)>;
 
 impl Connection {
     /// Connects to the first address that responds, and logs in only there.
-    pub(super) async fn open(
-        args: Connect<'_>,
-        security: &ClientSecurity,
-        memory: Memory<'_>,
-    ) -> Result<Self, ClientError> {
-        let mut connection = Self::open_first(args, security.tls.as_ref(), memory).await?;
-        if let Some(login) = &security.login {
-            connection.log_in(login).await?;
-        }
-        Ok(connection)
+    pub(super) fn open<'a>(
+        args: Connect<'a>,
+        security: &'a ClientSecurity,
+        memory: Memory<'a>,
+    ) -> BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let mut connection = Self::open_first(args, security.tls.as_ref(), memory).await?;
+            if let Some(login) = &security.login {
+                connection.log_in(login).await?;
+            }
+            Ok(connection)
+        })
     }
 
     async fn open_first(
@@ -376,29 +379,35 @@ impl Connection {
     }
 
     /// Returns the body of the response to the oldest request in flight.
-    async fn read_body(
+    fn read_body(
         &mut self,
         header_version: i16,
         broker_wait: Duration,
-    ) -> Result<Bytes, ClientError> {
-        assert!(self.in_flight > 0, "a response follows its request");
-        let timeout = self.next_timeout.take().unwrap_or(self.timeout);
-        let silence = timeout + broker_wait + std::mem::take(&mut self.pause);
-        let read = self.transport.read_frame(&mut self.unsent, self.memory.as_ref(), silence).await;
-        let response = read.map_err(|source| self.io_error(source))?;
-        self.in_flight -= 1;
-        let mut header = Reader::new(&response, false);
-        let correlation_id = header.int32().map_err(|error| self.malformed(error.to_string()))?;
-        if correlation_id != self.next_correlation_id.wrapping_sub(self.in_flight) {
-            return Err(self.malformed("the response has an unexpected correlation id"));
-        }
-        let mut tags = Reader::at(&response, header.position(), header_version >= 1);
-        tags.skip_tags().map_err(|error| self.malformed(error.to_string()))?;
-        Ok(response.slice(tags.position()..))
+    ) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            assert!(self.in_flight > 0, "a response follows its request");
+            let timeout = self.next_timeout.take().unwrap_or(self.timeout);
+            let silence = timeout + broker_wait + std::mem::take(&mut self.pause);
+            let read =
+                self.transport.read_frame(&mut self.unsent, self.memory.as_ref(), silence).await;
+            let response = read.map_err(|source| self.io_error(source))?;
+            self.in_flight -= 1;
+            let mut header = Reader::new(&response, false);
+            let correlation_id =
+                header.int32().map_err(|error| self.malformed(error.to_string()))?;
+            if correlation_id != self.next_correlation_id.wrapping_sub(self.in_flight) {
+                return Err(self.malformed("the response has an unexpected correlation id"));
+            }
+            let mut tags = Reader::at(&response, header.position(), header_version >= 1);
+            tags.skip_tags().map_err(|error| self.malformed(error.to_string()))?;
+            Ok(response.slice(tags.position()..))
+        })
     }
 
-    async fn write(&mut self, frame: &[u8]) -> Result<(), ClientError> {
-        self.transport.write(frame, self.timeout).await.map_err(|source| self.io_error(source))
+    fn write<'a>(&'a mut self, frame: &'a [u8]) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            self.transport.write(frame, self.timeout).await.map_err(|source| self.io_error(source))
+        })
     }
 
     fn io_error(&self, source: io::Error) -> ClientError {
