@@ -6,30 +6,32 @@ use std::sync::Arc;
 
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_app::cluster::Network;
+use highwater_cli_admin::acl::{self, AclCommand};
+use highwater_cli_admin::cluster::{self, ClusterCommand};
+use highwater_cli_admin::mirror::{self, MirrorCommand};
+use highwater_cli_admin::queue::{self, QueueCommand};
+use highwater_cli_admin::quota::{self, QuotaCommand};
+#[cfg(feature = "gateway")]
+use highwater_cli_admin::schema::{self, SchemaCommand};
+use highwater_cli_admin::store::{self, StoreCommand};
+use highwater_cli_admin::tier::{self, TierCommand};
+use highwater_cli_admin::token::{self, TokenCommand};
+use highwater_cli_admin::user::{self, UserCommand};
+use highwater_cli_admin::{config, dirs, group, topic, txn};
+use highwater_cli_base::CommandError;
+use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_files::repair::{self, RepairArguments};
+use highwater_cli_files::{backup, check, dump};
+use highwater_cli_records::bench::{self, BenchCommand};
+use highwater_cli_records::dlq::{self, DlqCommand};
+use highwater_cli_records::schedule::{self, ScheduleCommand};
+use highwater_cli_records::trace::{self, TraceArguments};
+use highwater_cli_records::{consume, produce};
 use highwater_env::{Disk, FileSystem};
 
-use super::acl::{self, AclCommand};
-use super::bench::{self, BenchCommand};
-use super::cluster::{self, ClusterCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
-use super::dlq::{self, DlqCommand};
-use super::mirror::{self, MirrorCommand};
-use super::queue::{self, QueueCommand};
-use super::quota::{self, QuotaCommand};
-use super::repair::{self, RepairArguments};
-use super::schedule::{self, ScheduleCommand};
-#[cfg(feature = "gateway")]
-use super::schema::{self, SchemaCommand};
-use super::store::{self, StoreCommand};
-use super::tier::{self, TierCommand};
-use super::token::{self, TokenCommand};
-use super::trace::{self, TraceArguments};
-use super::user::{self, UserCommand};
-use super::{
-    BrokerArguments, CommandError, backup, check, config, consume, dirs, dump, group, help,
-    produce, tips, topic, txn,
-};
+use super::{help, tips};
 
 const EXAMPLES: &str = "\
 Examples:

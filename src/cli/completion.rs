@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, ValueEnum};
 use clap_mangen::Man;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::output::human::format_count;
 use highwater_env::{create_public_directory, write_public};
-
-use super::CommandError;
-use super::output::human::format_count;
 
 /// Print a shell completion script
 #[derive(Debug, Args)]

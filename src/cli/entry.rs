@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::CommandError;
+use highwater_cli_base::process::write_line;
 use highwater_env::Env;
 
 use super::command_line::parser;
-use super::serve::{self, announce};
-use super::{AnyCommand, CommandError, CommandLine, dev};
+use super::{AnyCommand, CommandLine, dev, serve};
 
 /// Runs the process's command line.
 ///
@@ -47,6 +48,6 @@ fn run_command(command: AnyCommand) -> ExitCode {
 
 /// Reports why a broker exits, without waiting for long on an unread standard error.
 fn report_broker_failure(error: &CommandError) -> ExitCode {
-    announce::write_line(io::stderr, format!("highwater: {error}"));
+    write_line(io::stderr, format!("highwater: {error}"));
     ExitCode::from(error.exit_code())
 }

@@ -2,9 +2,9 @@
 //! date.
 
 use clap::{Arg, Command};
+use highwater_cli_base::connect::HEADING;
 
 use super::command_line::parser;
-use super::connect::HEADING;
 
 const INTRODUCTION: &str = "\
 # Command-line reference

@@ -57,7 +57,8 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
 ];
 
 /// These wire the layers together. Each may depend on all layers, and on those before it here.
-const COMPOSITION: &[&str] = &["app", "testing", "cli", ROOT];
+const COMPOSITION: &[&str] =
+    &["app", "testing", "cli/base", "cli/records", "cli/files", "cli/admin", "cli", ROOT];
 
 /// A package of the workspace.
 pub(crate) struct Member {

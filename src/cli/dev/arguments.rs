@@ -5,10 +5,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
+use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_security::Secret;
 use highwater_testing::{TestBroker, TestBrokerBuilder, Topic};
-
-use crate::broker_arguments::parse_key_value;
 
 /// Run a throwaway broker for tests and development
 #[derive(Debug, Args)]

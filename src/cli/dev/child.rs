@@ -5,13 +5,13 @@ use std::io::{self, IsTerminal};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 
+use highwater_cli_base::CommandError;
+use highwater_cli_base::process::write_line;
 use highwater_observe::warn;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use super::signals::ExitSignals;
-use crate::CommandError;
-use crate::serve::announce::write_line;
 
 // The exit codes of a POSIX shell.
 const NOT_EXECUTABLE: u8 = 126;

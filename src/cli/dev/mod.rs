@@ -16,6 +16,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use highwater_cli_base::CommandError;
+use highwater_cli_base::output::table::printable;
+use highwater_cli_base::process::write_line;
+use highwater_cli_files::backup::restore::restore_into;
 use highwater_env::{self as env, Disk, Env};
 use highwater_monitoring::BoundGateway;
 use highwater_observe as observe;
@@ -27,26 +31,22 @@ use tokio::sync::oneshot;
 pub(super) use self::arguments::DevArguments;
 use self::ready_file::{Readers, ReadyFile};
 use self::signals::ExitSignals;
-use super::CommandError;
-use super::backup::restore::restore_into;
-use super::output::table::printable;
-use super::serve::announce::write_line;
 use super::serve::container::AddressFile;
 use super::serve::start_logging;
 
 /// Runs a throwaway broker until a signal arrives or its command exits.
 pub(super) fn run(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
-    let settings = arguments.broker().settings(arguments.brokers())?;
+    let settings = arguments.broker().settings(arguments.brokers()).map_err(command_error)?;
     let _logging = start_logging(&settings, io::stderr)?;
     observe::log_panics();
     // This runtime serves the controls and waits for signals. The broker has its own.
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(BrokerError::system("start the async runtime"))?.block_on(serve(arguments))
+    runtime.map_err(failed_to("start the async runtime"))?.block_on(serve(arguments))
 }
 
 async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     // Install the handlers first: a signal must not kill the process once it has a directory.
-    let mut signals = ExitSignals::new().map_err(BrokerError::system("handle signals"))?;
+    let mut signals = ExitSignals::new().map_err(failed_to("handle signals"))?;
     let path = arguments.ready_file.as_deref().filter(|path| !is_standard_output(path));
     let ready_file = path.map(ReadyFile::claim).transpose()?;
     let controls = bind_controls(&arguments.control).await?;
@@ -67,11 +67,11 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
 
 fn launch(arguments: &DevArguments) -> Result<TestCluster, CommandError> {
     let Some(archive) = arguments.from_dir.as_deref().filter(|path| path.is_file()) else {
-        return Ok(arguments.broker().launch(arguments.brokers())?);
+        return arguments.broker().launch(arguments.brokers()).map_err(command_error);
     };
-    let restored = tempfile::tempdir().map_err(BrokerError::system("create a directory"))?;
+    let restored = tempfile::tempdir().map_err(failed_to("create a directory"))?;
     restore_into(archive, restored.path())?;
-    Ok(arguments.broker().from_dir(restored.path()).launch(arguments.brokers())?)
+    arguments.broker().from_dir(restored.path()).launch(arguments.brokers()).map_err(command_error)
 }
 
 async fn wait_for_exit(
@@ -183,24 +183,28 @@ fn announce(arguments: &DevArguments, cluster: &TestCluster, control_url: &str) 
 }
 
 /// Completes at the end of standard input. A read cannot be cancelled, so its thread is detached.
-async fn stdin_closed() -> Result<(), BrokerError> {
+async fn stdin_closed() -> Result<(), CommandError> {
     let (open, closed) = oneshot::channel::<()>();
     env::spawn_thread("stdin", move || {
         // A read error also means that the parent is gone.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         drop(open);
     })
-    .map_err(BrokerError::system("start a thread"))?;
+    .map_err(failed_to("start a thread"))?;
     let _ = closed.await;
     Ok(())
 }
 
-impl From<BrokerError> for CommandError {
-    fn from(error: BrokerError) -> Self {
-        match error {
-            BrokerError::Settings(_) => Self::Usage(error.to_string()),
-            BrokerError::Topic { .. } => Self::Usage(printable(&error.to_string()).into_owned()),
-            _ => Self::Failed(error.to_string()),
+fn command_error(error: BrokerError) -> CommandError {
+    match error {
+        BrokerError::Settings(_) => CommandError::Usage(error.to_string()),
+        BrokerError::Topic { .. } => {
+            CommandError::Usage(printable(&error.to_string()).into_owned())
         }
+        _ => CommandError::Failed(error.to_string()),
     }
+}
+
+fn failed_to(action: &'static str) -> impl FnOnce(io::Error) -> CommandError {
+    move |source| command_error(BrokerError::system(action)(source))
 }

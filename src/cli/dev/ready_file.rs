@@ -3,10 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use highwater_cli_base::CommandError;
 use highwater_env::{Disk, FileSystem, create_private, write_public};
 use highwater_observe::warn;
-
-use crate::CommandError;
 
 /// A file that exists only while the broker does.
 pub(super) struct ReadyFile(PathBuf);

@@ -2,10 +2,9 @@
 
 use std::io;
 
+use highwater_cli_base::process::Signals;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
-
-use crate::serve::signals::Signals;
 
 /// The broker's signals, and SIGQUIT, whose default action would leave the data behind.
 pub(super) struct ExitSignals {

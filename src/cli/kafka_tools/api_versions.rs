@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Client, Topics};
 
-use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
-use super::failure::Failure;
-use super::flags::{Flag, Flags};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::admin_config;
 
 pub(super) const TOOL: Tool =
     Tool::new("kafka-broker-api-versions", "Print the API versions of each broker.", FLAGS, run);
@@ -17,7 +18,7 @@ pub(super) const TOOL: Tool =
 const FLAGS: &[Flag] = &[BOOTSTRAP_SERVER, COMMAND_CONFIG];
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
         let brokers = cluster.describe(Topics::None).await?.brokers;

@@ -2,14 +2,14 @@
 
 use std::io::Write;
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Client, Cluster, Route, Topics};
 use highwater_types::BrokerId;
 
-use super::client_config::ClientConfig;
-use super::failure::Failure;
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::admin_config;
 
 const USAGE: &str = "usage: kafka-cluster {cluster-id,unregister,list-endpoints} ...";
 
@@ -26,7 +26,7 @@ const FLAGS: &[Flag] = &[
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let id = flags.parsed("id")?.map(BrokerId::new);
-    let connect = async || Ok::<_, Failure>(ClientConfig::for_admin(flags)?.connect().await?);
+    let connect = async || Ok::<_, Failure>(admin_config(flags)?.connect().await?);
     block_on(async {
         match (&flags.operands[..], id) {
             ([command], None) if command == "cluster-id" => {

@@ -4,15 +4,16 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::process::ExitCode;
 
+use highwater_cli_base::kafka_tools::client_config::COMMAND_CONFIG;
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag};
+use highwater_cli_base::kafka_tools::{Tool, block_on, topic_pattern};
 use highwater_kafka_client::{OffsetAt, Topics};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use regex::Regex;
 
-use super::client_config::{COMMAND_CONFIG, ClientConfig};
-use super::failure::{Exception, Failure, to_stderr};
-use super::flags::{Flag, Flags, flag};
-use super::{Tool, block_on, topic_pattern};
+use super::admin_config;
 
 pub(super) const TOOL: Tool = Tool {
     report,
@@ -49,7 +50,7 @@ struct Rule {
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let rules = rules(flags)?;
     let at = parse_time(flags.value("time")?.unwrap_or(TIMES[0]))?;
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
         let mut topics = cluster.describe(Topics::All).await?.topics;

@@ -2,13 +2,14 @@
 
 use std::io::{self, Write};
 
+use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Quorum, QuorumReplica, Route, Topics};
 
-use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
-use super::failure::Failure;
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::admin_config;
 
 const USAGE: &str = "usage: kafka-metadata-quorum --bootstrap-server ADDRESS describe ...";
 
@@ -44,7 +45,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         let message = "of --status or --replication must be specified with describe sub-command";
         return Err(Failure::Message(format!("{one} {message}")));
     }
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
         let quorum = cluster.on(Route::Any, async |client| client.describe_quorum().await).await?;

@@ -6,29 +6,27 @@
 
 mod acls;
 mod api_versions;
-mod client_config;
 mod cluster;
 mod configs;
-mod console_consumer;
-mod console_producer;
 mod consumer_groups;
-mod failure;
-mod flags;
 mod get_offsets;
 mod metadata_quorum;
-mod producer_perf_test;
 mod storage;
 mod topics;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use regex::Regex;
+use highwater_cli_base::kafka_tools::Tool;
+use highwater_cli_base::kafka_tools::client_config::{ClientConfig, Properties};
+use highwater_cli_base::kafka_tools::failure::{Failure, to_stderr, warn};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag};
+use highwater_cli_records::kafka_tools::{console_consumer, console_producer, producer_perf_test};
+use highwater_env::Env;
 
-use self::failure::{Exception, Failure, to_stderr, warn};
-use self::flags::{Flag, Flags, write_help};
+use crate::serve::container::broker_instead_of_zookeeper;
 
 const TOOLS: &[Tool] = &[
     acls::TOOL,
@@ -45,23 +43,8 @@ const TOOLS: &[Tool] = &[
     topics::TOOL,
 ];
 
-type Run = fn(&Flags, &mut dyn Write) -> Result<(), Failure>;
-
-/// Prints an exception, given the tool's arguments, and returns the exit code.
-type Report = fn(&Exception, &[String], &mut dyn Write) -> io::Result<ExitCode>;
-
-/// One of Kafka's tools.
-#[derive(Debug)]
-struct Tool {
-    name: &'static str,
-    /// The first line of the help.
-    about: &'static str,
-    flags: &'static [Flag],
-    /// Kafka parses its arguments with argparse4j, which has operands and abbreviated options.
-    uses_argparse: bool,
-    run: Run,
-    report: Report,
-}
+const ZOOKEEPER: Flag =
+    flag("zookeeper", "<host:port>", "Connect to the broker of this container instead.");
 
 /// Runs the tool that the process was called as, with or without `.sh`. Returns `None` for any
 /// other name.
@@ -87,71 +70,25 @@ pub(super) fn run_if_called_as_tool() -> Option<ExitCode> {
     })
 }
 
-impl Tool {
-    const fn new(
-        name: &'static str,
-        about: &'static str,
-        flags: &'static [Flag],
-        run: Run,
-    ) -> Self {
-        Self { name, about, flags, uses_argparse: false, run, report: report_uncaught }
+/// The configuration of a tool that has no client properties of its own.
+fn admin_config(flags: &Flags) -> Result<ClientConfig, Failure> {
+    const CLIENT_ID: &str = "adminclient-1";
+    let mut properties = Properties::load(flags, "command-config", "command-property")?;
+    for key in ["request.timeout.ms", "default.api.timeout.ms"] {
+        properties.set(key, flags.value("timeout")?);
     }
-
-    fn main(&self, arguments: &[String], out: &mut dyn Write) -> io::Result<ExitCode> {
-        let result = self.parse_and_run(arguments, out);
-        let flushed = out.flush();
-        match result {
-            Ok(()) => return flushed.map(|()| ExitCode::SUCCESS),
-            Err(Failure::Output(error)) => return Err(error),
-            Err(Failure::Thrown(exception)) => {
-                let reported = (self.report)(&exception, arguments, out);
-                return Ok(out.flush().and(reported).unwrap_or(ExitCode::FAILURE));
-            }
-            Err(Failure::Usage(message)) => {
-                to_stderr(message);
-                // A closed standard error must not change the exit code.
-                let _ = write_help(self.flags, &mut io::stderr());
-            }
-            Err(Failure::Message(message)) => to_stderr(message),
-            Err(Failure::Reported) => {}
-        }
-        Ok(ExitCode::FAILURE)
-    }
-
-    fn parse_and_run(&self, arguments: &[String], out: &mut dyn Write) -> Result<(), Failure> {
-        let expand = |argument: &String| match self.uses_argparse {
-            true => flags::expand(self.flags, argument),
-            false => argument.clone(),
-        };
-        let flags = Flags::parse(self.flags, &Vec::from_iter(arguments.iter().map(expand)))?;
-        if arguments.is_empty() || flags.has("help") {
-            return Err(Failure::usage(self.about));
-        }
-        if flags.has("version") {
-            return Ok(writeln!(out, "{} (Highwater)", env!("CARGO_PKG_VERSION"))?);
-        }
-        if !self.uses_argparse && !flags.operands.is_empty() {
-            // Kafka's tools accept them, so scripts have them.
-            warn(&format!("Ignoring arguments without an option: {}", flags.operands.join(" ")));
-        }
-        (self.run)(&flags, out)
-    }
+    let config = if names_zookeeper(flags) && !flags.has("bootstrap-server") {
+        let broker = broker_instead_of_zookeeper(&Env::system())?;
+        warn(&format!("ZooKeeper is not contacted; using the broker at {broker}"));
+        ClientConfig::take_for(&broker, &mut properties, CLIENT_ID)?
+    } else {
+        ClientConfig::take(flags, &mut properties, CLIENT_ID)?
+    };
+    properties.finish()?;
+    Ok(config)
 }
 
-/// What the JVM does with an exception that the tool does not catch.
-fn report_uncaught(exception: &Exception, _: &[String], _: &mut dyn Write) -> io::Result<ExitCode> {
-    to_stderr(format_args!("Exception in thread \"main\" {exception}"));
-    Ok(ExitCode::FAILURE)
-}
-
-/// Runs the asynchronous part of a tool on a new single-threaded runtime.
-fn block_on(tool: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(tool)
-}
-
-/// Compiles an expression that must match a whole topic name, like Java's `Matcher.matches`.
-fn topic_pattern(text: &str) -> Result<Regex, Failure> {
-    // The first check rejects `a)|(b`, which would escape the anchors.
-    let compiled = Regex::new(text).and_then(|_| Regex::new(&format!("^(?:{text})$")));
-    compiled.map_err(|_| Failure::illegal_argument(format!("{text} is an invalid regex.")))
+/// True for a command line of Kafka 2, whose tools wrote to ZooKeeper.
+fn names_zookeeper(flags: &Flags) -> bool {
+    flags.has("zookeeper") || flags.has("authorizer-properties")
 }

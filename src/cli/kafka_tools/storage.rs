@@ -7,15 +7,15 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use highwater_app::{Preflight, StartError, sasl};
+use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_base::kafka_tools::Tool;
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure, warn};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 use highwater_security::sasl::scram::{ScramUser, parse_user};
 use highwater_storage::{FoundDirectory, MetaProperties};
 
-use super::Tool;
-use super::failure::{Exception, Failure, warn};
-use super::flags::{Flag, Flags, flag, unsupported};
-use crate::broker_arguments::BrokerArguments;
 use crate::serve::container;
 
 pub(super) const TOOL: Tool = Tool {

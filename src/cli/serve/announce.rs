@@ -1,15 +1,11 @@
 //! What the process tells its surroundings once the broker is ready.
 
-use std::io::{self, Write};
-use std::sync::mpsc;
-use std::time::Duration;
+use std::io;
 
 use highwater_app::Running;
+use highwater_cli_base::process::write_line;
 use highwater_config::Durability;
-use highwater_env::{self as env, Env};
-
-/// How long the broker waits for a write to standard output or standard error.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+use highwater_env::Env;
 
 /// Prints the startup line with the broker's addresses, regardless of the log level.
 pub(crate) fn announce(env: &Env, running: &Running, durability: Durability) {
@@ -38,20 +34,4 @@ pub(crate) fn announce(env: &Env, running: &Running, durability: Durability) {
          {ready_ms} ms"
     );
     write_line(io::stdout, line);
-}
-
-/// Writes a line from a separate thread, so that a full, closed or unread stream can neither kill
-/// the broker nor block signal handling.
-pub(crate) fn write_line<W: Write + 'static>(stream: fn() -> W, line: String) {
-    let write = move || drop(stream().write_all(format!("{line}\n").as_bytes()));
-    let (done, finished) = mpsc::channel::<()>();
-    let on_thread = write.clone();
-    let spawned = env::spawn_thread("write-line", move || {
-        on_thread();
-        drop(done);
-    });
-    match spawned {
-        Ok(_) => finished.recv_timeout(WRITE_TIMEOUT).unwrap_or(()),
-        Err(_) => write(),
-    }
 }

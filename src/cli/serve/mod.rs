@@ -1,10 +1,9 @@
 //! Runs a broker as the process: logging, the runtime, signals and shutdown.
 
-pub(super) mod announce;
+mod announce;
 pub(super) mod container;
 mod downtime;
 mod otlp;
-pub(super) mod signals;
 mod systemd;
 
 use std::io::{self, Write};
@@ -13,14 +12,15 @@ use std::time::Duration;
 
 use highwater_app::cluster::{self, Join, JoinState, Network};
 use highwater_app::{self as app, Running, StartArgs, StartError};
+use highwater_cli_base::CommandError;
+use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_base::process::Signals;
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{self as env, Clock, Env};
 use highwater_observe::{self as observe, Logging, info, warn};
 
 use self::announce::announce;
-use self::signals::Signals;
 use self::systemd::Systemd;
-use super::{BrokerArguments, CommandError};
 
 /// A clean shutdown is abandoned after this time, and the next startup runs recovery.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Route};
 use highwater_security::acl::{Acl, AclFields};
 
 use self::selection::{Entry, Pattern, Selection};
-use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
-use super::failure::{Exception, Failure};
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::admin_config;
 
 pub(super) const TOOL: Tool =
     Tool { report, ..Tool::new("kafka-acls", "List, add and remove ACLs.", FLAGS, run) };
@@ -60,7 +61,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     flags.exclude("list", &of_changes)?;
     flags.exclude("principal", &["add", "remove"])?;
     let selection = Selection::parse(flags)?;
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         let cluster = &mut config.connect().await?;
         match action {

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_security::acl::{
     Acl, AclFields, InvalidAcl, Operation, PatternType, Permission, Resource, ResourceType,
 };
 use highwater_security::usable::supported_operations;
-
-use crate::kafka_tools::failure::Failure;
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 /// The names of the pattern types, whose codes begin with 1. The first two only select.
 const PATTERN_TYPES: [&str; 4] = ["ANY", "MATCH", "LITERAL", "PREFIXED"];

@@ -1,11 +1,11 @@
 //! The entity whose configs `kafka-configs` describes or changes.
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::ConfigResource;
 
 use super::message;
-use crate::kafka_tools::failure::Failure;
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -9,17 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::kafka_tools::client_config::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Properties,
+};
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Client, Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, Route, Topics,
 };
 
 use self::entity::{Entity, Kind};
 use self::quotas::Selection;
-use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, Properties, ZOOKEEPER};
-use super::failure::{Exception, Failure, to_stderr};
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::{ZOOKEEPER, admin_config};
 
 pub(super) const TOOL: Tool = Tool {
     report,
@@ -71,7 +74,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     }
     let entity = Entity::parse(flags)?;
     let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         match (changes, entity.resource) {
             (None, _) => describe(flags, &mut config.connect().await?, entity, out).await,
@@ -100,7 +103,7 @@ fn run_for_quotas(
     {
         return Ok(());
     }
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
         match (credentials, changes) {

@@ -2,15 +2,15 @@
 
 use std::io::Write;
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, ConfigChange, Route};
 use highwater_security::quota::{
     Entity, EntityType, FilterComponent, MATCH_ANY, Name, Quota, QuotaKey,
 };
 
 use super::message;
-use crate::kafka_tools::failure::Failure;
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 /// The entities that a command line selects: one or two types, each with a name or with none.
 #[derive(Debug)]

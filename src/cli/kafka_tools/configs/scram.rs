@@ -2,14 +2,14 @@
 
 use std::io::Write;
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::output::table::printable;
 use highwater_env::{Disk, SystemRandom};
 use highwater_kafka_client::{Cluster, ConfigChange, CredentialChange, Route};
 use highwater_security::quota::Name;
 use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism, write_credential};
 
 use super::message;
-use crate::kafka_tools::failure::Failure;
-use crate::output::table::printable;
 use crate::serve::container::create_users_at_start;
 
 /// Returns the changes of credentials, or `None` if `changes` has none.

@@ -2,17 +2,17 @@
 
 use std::io::Write;
 
+use highwater_cli_admin::group::scope::TopicScope;
+use highwater_cli_base::kafka_tools::client_config::ClientConfig;
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Topics};
 use highwater_types::PartitionIndex;
 
 use super::table::{NAME, PARTITION, Table, Width, or_dash};
 use super::{reset, selected, write_error};
-use crate::group::scope::TopicScope;
-use crate::kafka_tools::client_config::ClientConfig;
-use crate::kafka_tools::failure::{Exception, Failure};
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 pub(super) async fn delete(
     flags: &Flags,

@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use highwater_cli_admin::group::lag;
+use highwater_cli_base::kafka_tools::client_config::ClientConfig;
+use highwater_cli_base::kafka_tools::failure::{Failure, to_stderr};
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Cluster, CommittedOffset, Coordinated, GroupDescription, GroupMember, PartitionKey,
 };
@@ -10,11 +15,6 @@ use highwater_types::lag::between;
 
 use super::selected;
 use super::table::{NAME, NUMBER, PARTITION, Table, UNPADDED, Width, or_dash};
-use crate::group::lag;
-use crate::kafka_tools::client_config::ClientConfig;
-use crate::kafka_tools::failure::{Failure, to_stderr};
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 pub(super) async fn describe(
     flags: &Flags,

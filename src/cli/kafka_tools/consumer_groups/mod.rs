@@ -8,14 +8,17 @@ mod table;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::kafka_tools::client_config::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
+};
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on};
+use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, ListedGroup};
 
 use self::table::{Table, Width};
-use super::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig};
-use super::failure::{Exception, Failure, to_stderr};
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on};
-use crate::output::table::printable;
+use super::admin_config;
 
 pub(super) const TOOL: Tool = Tool {
     report,
@@ -85,7 +88,7 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let action = check(flags)?;
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         match action {
             "list" => list(flags, &config, out).await,

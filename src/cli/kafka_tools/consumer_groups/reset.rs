@@ -2,18 +2,18 @@
 
 use std::io::{self, Write};
 
+use highwater_cli_admin::group::reset::{TargetArguments, commit, plan_resets, read_file};
+use highwater_cli_admin::group::scope::TopicScope;
+use highwater_cli_base::datetime::{parse_duration, parse_timestamp};
+use highwater_cli_base::kafka_tools::client_config::ClientConfig;
+use highwater_cli_base::kafka_tools::failure::{Failure, log, to_stderr};
+use highwater_cli_base::kafka_tools::flags::Flags;
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Warning};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::Cluster;
 
 use super::table::{NAME, PARTITION, Table, UNPADDED};
 use super::{selected, write_error};
-use crate::datetime::{parse_duration, parse_timestamp};
-use crate::group::reset::{TargetArguments, commit, plan_resets, read_file};
-use crate::group::scope::TopicScope;
-use crate::kafka_tools::client_config::ClientConfig;
-use crate::kafka_tools::failure::{Failure, log, to_stderr};
-use crate::kafka_tools::flags::Flags;
 
 pub(super) const TARGETS: [&str; 8] = [
     "to-offset",

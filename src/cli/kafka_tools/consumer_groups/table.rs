@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::output::table::printable;
+use highwater_cli_base::output::table::printable;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Width {

@@ -2,14 +2,13 @@
 
 use std::io::{self, Write};
 
+use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::table::printable;
 use highwater_coordinator::java;
 use highwater_kafka_client::{
     Cluster, ConfigEntry, ConfigResource, ConfigSource, PartitionDescription, TopicDescription,
 };
-
-use crate::kafka_tools::failure::Failure;
-use crate::kafka_tools::flags::Flags;
-use crate::output::table::printable;
 
 /// With any of these options, only the partitions that match one of them are printed.
 pub(super) const PARTITION_FILTERS: [&str; 4] = [

@@ -5,16 +5,17 @@ mod describe;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::kafka_tools::client_config::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
+};
+use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log};
+use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Tool, block_on, topic_pattern};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, NewTopic, Route, TopicDescription, Topics};
 use highwater_types::Uuid;
 
-use super::client_config::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, ZOOKEEPER, names_zookeeper,
-};
-use super::failure::{Exception, Failure, log};
-use super::flags::{Flag, Flags, flag, unsupported};
-use super::{Tool, block_on, topic_pattern};
+use super::{ZOOKEEPER, admin_config, names_zookeeper};
 
 pub(super) const TOOL: Tool = Tool {
     report,
@@ -66,7 +67,7 @@ const ONLY_WITH: &[(&[&str], &[&str])] = &[
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let action = check(flags)?;
-    let config = ClientConfig::for_admin(flags)?;
+    let config = admin_config(flags)?;
     block_on(async {
         if action == "create" {
             return create(flags, &config, out).await;

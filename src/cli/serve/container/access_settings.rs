@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use highwater_cli_base::CommandError;
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Origin, PropertiesFile, parse_properties};
 use highwater_env::{FileSystem, write_atomically};
 
 use super::intentions::{Intentions, is_met_by};
 use super::marker::MARKER;
 use super::paths::below;
-use crate::CommandError;
 
 const RECORD: &str = "/bitnami/kafka/.highwater-access-settings";
 const HEADER: &str = "highwater 1\n";

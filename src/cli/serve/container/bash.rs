@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use highwater_cli_base::CommandError;
 use highwater_env::{self as env, FileSystem, write_atomically};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -12,7 +13,6 @@ use tempfile::TempDir;
 use super::intentions::{Intentions, commands};
 use super::paths::{below, entries, read};
 use super::unused::has_jvm_options;
-use crate::CommandError;
 
 /// A missing tool of Kafka, or a function of another image's library, may have been meant to secure
 /// the broker. Bash calls the handler in a child process, so only a signal can end the script.

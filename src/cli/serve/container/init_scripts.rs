@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use highwater_cli_base::CommandError;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_types::Timestamp;
 
@@ -15,7 +16,6 @@ use super::links::Links;
 use super::marker::{Fingerprint, MARKER, Marker, Run};
 use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files, read};
 use super::variables::Variables;
-use crate::CommandError;
 
 /// Is created before `setup.sh` runs the scripts, and removed by the start that follows.
 const SET_UP: &str = "/tmp/.highwater-set-up";

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use highwater_cli_base::CommandError;
 use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
 use serde::{Deserialize, Serialize};
 
 use super::bash::Report;
 use super::paths::{below, read};
-use crate::CommandError;
 
 pub(super) const MARKER: &str = "/bitnami/kafka/.user_scripts_initialized";
 const HEADER: &str = "highwater 2\n";

@@ -36,14 +36,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use clap::{FromArgMatches, Parser};
+use highwater_cli_base::CommandError;
+use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
+use highwater_cli_base::process::write_line;
 use highwater_env::Env;
 
 pub(crate) use self::bash::create_users_at_start;
 pub(crate) use self::probe::{AddressFile, broker_instead_of_zookeeper};
 pub(crate) use self::start::load_for_tool;
-use crate::broker_arguments::parse_key_value;
-use crate::serve::announce::write_line;
-use crate::{BrokerArguments, CommandError};
 
 /// Starts a broker with the arguments of Kafka's script of this name.
 #[derive(Debug, Parser)]

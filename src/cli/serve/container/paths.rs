@@ -5,11 +5,11 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use highwater_cli_base::CommandError;
 use highwater_config::FILE_BYTES_MAX;
 use highwater_env::FileSystem;
 
 use super::variables::Variables;
-use crate::CommandError;
 
 /// The image's own volume.
 pub(super) const DEFAULT_DATA_DIR: &str = "/data";

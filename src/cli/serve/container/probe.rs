@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
+use highwater_cli_base::{CommandError, connect};
 use highwater_config::{BrokerSettings, resolve_client_placeholders};
 use highwater_env::{self as env, Env, FileSystem, OpenMode};
 use highwater_kafka_client::{Backoff, Client, ClientError, Connect, Topics};
@@ -16,8 +17,6 @@ use highwater_security::{ClientProperties, ClientSecurity};
 use super::security::is_plaintext;
 use super::start::warn;
 use super::variables::Variables;
-use crate::CommandError;
-use crate::connect;
 
 /// Checked if the broker has left no file, as when the image's entry point was replaced.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";

@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
+use highwater_cli_base::CommandError;
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, Origin, SecurityProtocol};
 use highwater_env::FileSystem;
 
 use super::links::find_for_bitnami;
 use super::paths::{SECRETS_DIR, below, bitnami_dirs};
 use super::variables::Variables;
-use crate::CommandError;
 
 /// Bitnami's variables that have a twin with `_FILE`, which names a file with the value.
 const READ_FROM_FILES: [&str; 10] = [

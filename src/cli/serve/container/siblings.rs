@@ -2,11 +2,11 @@
 //! records as a cluster of its own, and consumers would get some of them without any error.
 
 use highwater_broker::topics::TopicSpec;
+use highwater_cli_base::CommandError;
 use highwater_config::{Layers, Loaded, Note, SEVERAL_BROKERS, host_of, is_loopback};
 
 use super::start::warn;
 use super::variables::Variables;
-use crate::CommandError;
 
 /// With a value above 1, a single Kafka broker does not work either.
 const REPLICA_COUNTS: [&str; 5] = [

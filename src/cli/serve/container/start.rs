@@ -4,6 +4,10 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
+use highwater_cli_base::CommandError;
+use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_base::datetime::format_timestamp;
+use highwater_cli_base::process::write_line;
 use highwater_config::{Layers, Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
@@ -18,10 +22,8 @@ use super::siblings::Siblings;
 use super::users::BitnamiUsers;
 use super::variables::Variables;
 use super::{topics, unused};
-use crate::datetime::format_timestamp;
-use crate::serve::announce::{announce, write_line};
+use crate::serve::announce::announce;
 use crate::serve::run_loaded;
-use crate::{BrokerArguments, CommandError};
 
 /// The variable by which the image sets its default for `log.dirs`.
 const DEFAULT_LOG_DIRS: &str = "HIGHWATER_DEFAULT_LOG_DIRS";

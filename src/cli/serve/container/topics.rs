@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use highwater_broker::Broker;
 use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use highwater_cli_base::CommandError;
+use highwater_cli_base::output::table::printable;
 use highwater_env as env;
 use highwater_metadata::ChangeError;
 
 use super::start::warn;
 use super::variables::Variables;
-use crate::CommandError;
-use crate::output::table::printable;
 
 const VARIABLE: &str = "KAFKA_CREATE_TOPICS";
 

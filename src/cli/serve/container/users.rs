@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use highwater_cli_base::CommandError;
 use highwater_config::{BrokerSettings, Layers, Listener};
 use highwater_env::{FileSystem, Random};
 use highwater_security::sasl::has_server_section;
@@ -11,7 +12,6 @@ use super::links::find_for_bitnami;
 use super::paths::bitnami_dirs;
 use super::start::warn;
 use super::variables::Variables;
-use crate::CommandError;
 
 /// The variables with the names of clients, each with the one that has their passwords.
 const CLIENT_VARIABLES: [(&str, &str); 3] = [

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_cli_base::CommandError;
 use highwater_config::{Sources, parse_properties, setting_of_variable, unescape_value};
-
-use crate::CommandError;
 
 /// The environment of the container. As in Kafka's images, an empty variable counts as unset.
 #[derive(Debug)]

@@ -17,7 +17,10 @@ use super::super::paths::choose_config;
 use super::super::users::BitnamiUsers;
 use super::{root_with, variables};
 
-fn run_scripts(root: &TempDir, given: Option<&str>) -> Result<Option<String>, crate::CommandError> {
+fn run_scripts(
+    root: &TempDir,
+    given: Option<&str>,
+) -> Result<Option<String>, highwater_cli_base::CommandError> {
     let root = root.path();
     let given = given.map(|path| root.join(path));
     let outcome = InitScripts::find(&Disk, root, &variables(&[]), given.as_deref())?.run_all();

@@ -1,0 +1,157 @@
+//! `highwater cluster status`: the registered brokers, how many partitions each leads, and their
+//! requests to the store.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::table::{Table, optional};
+use highwater_env::{Clock, SystemClock};
+use highwater_kafka_client::{
+    Client, Cluster, ClusterDescription, RegisteredBroker, Route, Topics,
+};
+use highwater_metadata::cluster_version::{FEATURE, NEWEST};
+use highwater_metadata::leaders::{is_coordinator_topic, is_user_topic};
+use serde_json::{Value, json};
+
+/// A broker that hangs must not keep the operator from seeing the others.
+const STORE_REQUESTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub struct StatusArguments {
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn run(
+    arguments: &StatusArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let brokers = cluster.on(Route::Any, Client::registered_brokers).await?;
+    let described = cluster.describe(Topics::All).await?;
+    let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
+    let version = cluster.on(Route::Any, read_version).await?;
+    let mut rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
+    for row in rows.iter_mut().filter(|row| !row.broker.is_fenced) {
+        row.store_requests = store_requests(&mut cluster, row.broker.address.id).await;
+    }
+    let mut table =
+        Table::new(["broker", "state", "address", "rack", "leaders", "preferred", "shards"]);
+    rows.iter().for_each(|row| table.push(row.fields()));
+    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaderless = partitions.filter(|partition| partition.leader < 0).count() as u64;
+    let write_text = |out: &mut dyn Write| {
+        table.write(out)?;
+        write_store_requests(&rows, out)?;
+        if leaderless > 0 {
+            writeln!(out, "{} without a leader", format_count(leaderless, "partition"))?;
+        }
+        if let Some(version @ ..NEWEST) = version {
+            writeln!(
+                out,
+                "The cluster has version {version}; see `highwater cluster upgrade --help`."
+            )?;
+        }
+        Ok(())
+    };
+    Ok(arguments.output.write(out, || rows.iter().map(Row::json).collect(), write_text)?)
+}
+
+async fn store_requests(cluster: &mut Cluster, broker: i32) -> Option<[u64; 4]> {
+    let mut call = Client::store_requests_per_hour;
+    let response = cluster.once(Route::Broker(broker), &mut call);
+    <dyn Clock>::timeout(&SystemClock::default(), STORE_REQUESTS_TIMEOUT, response)
+        .await
+        .ok()?
+        .ok()?
+}
+
+fn write_store_requests(rows: &[Row<'_>], out: &mut dyn Write) -> io::Result<()> {
+    let known = Vec::from_iter(rows.iter().filter_map(|row| row.store_requests));
+    if known.is_empty() {
+        return Ok(());
+    }
+    let total = |kind: usize| known.iter().map(|counts| counts[kind]).fold(0, u64::saturating_add);
+    let [put, get, list, delete] = std::array::from_fn(total);
+    write!(out, "Store requests per hour: {put} PUT, {get} GET, {list} LIST, {delete} DELETE")?;
+    match rows.iter().filter(|row| !row.broker.is_fenced).count() - known.len() {
+        0 => writeln!(out),
+        missing => writeln!(out, ", without {}", format_count(missing as u64, "broker")),
+    }
+}
+
+/// One broker. `leaders` and `preferred` leave out the topics of the coordinators and the gateway.
+struct Row<'a> {
+    broker: &'a RegisteredBroker,
+    is_controller: bool,
+    leaders: usize,
+    /// The partitions whose first replica it is.
+    preferred: usize,
+    /// The partitions of the coordinators that it leads.
+    shards: usize,
+    /// PUT, GET, LIST and DELETE requests per hour.
+    store_requests: Option<[u64; 4]>,
+}
+
+impl<'a> Row<'a> {
+    fn of(broker: &'a RegisteredBroker, described: &ClusterDescription) -> Self {
+        let id = broker.address.id;
+        let topics = described.topics.iter().filter(|topic| is_user_topic(&topic.name));
+        let partitions = topics.flat_map(|topic| &topic.partitions);
+        let internal = described.topics.iter().filter(|topic| is_coordinator_topic(&topic.name));
+        let shards = internal.flat_map(|topic| &topic.partitions);
+        Self {
+            broker,
+            is_controller: described.controller == id,
+            leaders: partitions.clone().filter(|partition| partition.leader == id).count(),
+            preferred: partitions
+                .filter(|partition| partition.replicas.first() == Some(&id))
+                .count(),
+            shards: shards.filter(|partition| partition.leader == id).count(),
+            store_requests: None,
+        }
+    }
+
+    fn fields(&self) -> [String; 7] {
+        let address = &self.broker.address;
+        let state = match (self.broker.is_fenced, self.is_controller) {
+            (true, _) => "fenced",
+            (false, true) => "controller",
+            (false, false) => "live",
+        };
+        [
+            address.id.to_string(),
+            state.to_owned(),
+            format!("{}:{}", address.host, address.port),
+            optional(address.rack.as_ref()),
+            self.leaders.to_string(),
+            self.preferred.to_string(),
+            self.shards.to_string(),
+        ]
+    }
+
+    fn json(&self) -> Value {
+        let address = &self.broker.address;
+        json!({
+            "node": address.id,
+            "host": address.host,
+            "port": address.port,
+            "rack": address.rack,
+            "fenced": self.broker.is_fenced,
+            "controller": self.is_controller,
+            "leaderCount": self.leaders,
+            "preferredLeaderCount": self.preferred,
+            "shardCount": self.shards,
+            "storeRequestsPerHour": self.store_requests.map(|[put, get, list, delete]| {
+                json!({ "put": put, "get": get, "list": list, "delete": delete })
+            }),
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! `highwater group delete` and `delete-offsets`.
+
+use std::io::Write;
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::table::{Table, printable};
+use highwater_kafka_client::{Cluster, PartitionOutcome};
+
+use super::lag::PartitionKey;
+use super::scope::TopicScope;
+
+#[derive(Debug, Args)]
+pub struct DeleteArguments {
+    /// Group ids
+    #[arg(required = true, value_name = "GROUP")]
+    groups: Vec<String>,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteOffsetsArguments {
+    /// Group id
+    group: String,
+    /// Topic, optionally with a list of partitions; may be repeated
+    #[arg(long = "topic", value_name = "TOPIC[:N,...]", required = true)]
+    topics: Vec<TopicScope>,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn delete(
+    arguments: &DeleteArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    for group in &arguments.groups {
+        cluster.delete_group(group).await?;
+        writeln!(out, "deleted {}", printable(group))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn delete_offsets(
+    arguments: &DeleteOffsetsArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let group = arguments.group.as_str();
+    super::describe_unless_shared(&mut cluster, group, "delete --topic").await??;
+    let partitions = partitions(&mut cluster, arguments).await?;
+    let outcomes = cluster.delete_offsets(group, &partitions).await?;
+    let mut table = Table::new(["topic", "partition", "offset"]);
+    for PartitionOutcome { topic, partition, refused } in &outcomes {
+        let status = refused.map_or("deleted", |code| code.text());
+        table.push([topic.clone(), partition.to_string(), status.to_owned()]);
+    }
+    table.write(out)?;
+    if outcomes.iter().any(|outcome| outcome.refused.is_some()) {
+        return Err(CommandError::Failed("some offsets could not be deleted".to_owned()));
+    }
+    Ok(())
+}
+
+/// The specified partitions, or all partitions of the topic that have a committed offset. The topic
+/// itself may no longer exist.
+async fn partitions(
+    cluster: &mut Cluster,
+    arguments: &DeleteOffsetsArguments,
+) -> Result<Vec<PartitionKey>, CommandError> {
+    let committed = cluster.committed(&arguments.group).await?;
+    let mut all = Vec::new();
+    for TopicScope { topic, partitions } in &arguments.topics {
+        let before = all.len();
+        match partitions {
+            Some(partitions) => all.extend(partitions.iter().map(|index| (topic.clone(), *index))),
+            None => {
+                let of_topic = committed.iter().filter(|entry| entry.topic == *topic);
+                all.extend(of_topic.map(|entry| (topic.clone(), entry.partition)));
+            }
+        }
+        if all.len() == before {
+            let group = &arguments.group;
+            let text = format!("group {group} has no committed offset for {topic}");
+            return Err(CommandError::Failed(text));
+        }
+    }
+    all.sort();
+    all.dedup();
+    Ok(all)
+}

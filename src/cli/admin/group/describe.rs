@@ -1,0 +1,248 @@
+//! `highwater group describe`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::format::{OutputArguments, write_json};
+use highwater_cli_base::output::human::format_duration;
+use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember};
+use highwater_types::Offset;
+
+use super::lag::{self, PartitionKey};
+use super::time_lag::time_lag;
+use super::{Described, describe_unless_shared, json, streams};
+
+#[derive(Debug, Args)]
+pub struct DescribeArguments {
+    /// Group id
+    group: String,
+    #[command(flatten)]
+    what: View,
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct View {
+    /// Show the committed offset and lag of each partition (default)
+    #[arg(long)]
+    offsets: bool,
+    /// Show the members and their assignments
+    #[arg(long)]
+    members: bool,
+    /// Show the state, assignor and coordinator
+    #[arg(long)]
+    state: bool,
+}
+
+/// How far a group has consumed a partition; `None` where that is unknown.
+pub(super) struct PartitionLag<'a> {
+    pub partition: PartitionKey,
+    pub committed: Option<Offset>,
+    pub end: Option<Offset>,
+    pub lag: Option<i64>,
+    /// The age of the oldest record that has not been consumed.
+    pub time_lag: Option<Duration>,
+    pub owner: Option<&'a GroupMember>,
+}
+
+pub(super) async fn describe(
+    arguments: &DescribeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let described = describe_unless_shared(&mut cluster, &arguments.group, "describe").await??;
+    if arguments.output.is_json() {
+        let group = &described.group;
+        let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
+        let lags = partition_lags(&mut cluster, group).await?;
+        return Ok(write_json(out, &json::group(&described, node, address, &lags))?);
+    }
+    if arguments.what.state {
+        return state(&mut cluster, &described, out).await;
+    }
+    if arguments.what.members {
+        return Ok(members(&described, out)?);
+    }
+    offsets(&mut cluster, &described, out).await
+}
+
+async fn state(
+    cluster: &mut Cluster,
+    described: &Described,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let group = &described.group;
+    let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
+    let epochs =
+        group.epochs.map(|(group, assignment)| (group.to_string(), assignment.to_string()));
+    let (group_epoch, assignment_epoch) = epochs.unwrap_or_default();
+    let mut table = Table::new([
+        "group",
+        "type",
+        "state",
+        "members",
+        "assignor",
+        "epoch",
+        "assignment epoch",
+        "coordinator",
+    ]);
+    table.push([
+        group.group.clone(),
+        described.type_name().to_owned(),
+        group.state.clone(),
+        group.members.len().to_string(),
+        group.assignor.clone(),
+        group_epoch,
+        assignment_epoch,
+        format!("{address} (node {node})"),
+    ]);
+    Ok(table.write(out)?)
+}
+
+fn members(described: &Described, out: &mut dyn Write) -> io::Result<()> {
+    let group = &described.group;
+    headline(described, out)?;
+    if group.members.is_empty() {
+        return Ok(());
+    }
+    if let Some(group) = &described.streams {
+        return streams::members(group, out);
+    }
+    let heading =
+        ["member", "instance", "client", "host", "epoch", "partitions", "assignment", "moves to"];
+    let mut table = Table::new(heading);
+    for member in &group.members {
+        table.push([
+            member.id.clone(),
+            member.instance_id.clone().unwrap_or_default(),
+            member.client_id.clone(),
+            member.host.clone(),
+            member.epoch.map(|epoch| epoch.to_string()).unwrap_or_default(),
+            member.assignment.len().to_string(),
+            assignment(&member.assignment),
+            member.target.as_deref().map(assignment).unwrap_or_default(),
+        ]);
+    }
+    table.write(out)
+}
+
+/// Formats partitions in the syntax of `--topic`, such as `orders:0,2`, with a space between
+/// topics.
+pub fn assignment(partitions: &[PartitionKey]) -> String {
+    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|run| {
+        let indexes: Vec<String> = run.iter().map(|(_, index)| index.to_string()).collect();
+        format!("{}:{}", run[0].0, indexes.join(","))
+    });
+    topics.collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn member_count(count: usize) -> String {
+    match count {
+        0 => "no members".to_owned(),
+        1 => "1 member".to_owned(),
+        count => format!("{count} members"),
+    }
+}
+
+fn headline(described: &Described, out: &mut dyn Write) -> io::Result<()> {
+    let group = &described.group;
+    let members = member_count(group.members.len());
+    let kind = described.type_name();
+    writeln!(out, "{}  {kind}  {}  {members}", printable(&group.group), group.state)
+}
+
+async fn offsets(
+    cluster: &mut Cluster,
+    described: &Described,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let lags = partition_lags(cluster, &described.group).await?;
+    headline(described, out)?;
+    if lags.is_empty() {
+        return Ok(writeln!(out, "no committed offsets")?);
+    }
+    let heading =
+        ["topic", "partition", "committed", "end", "lag", "behind", "member", "client", "host"];
+    let mut table = Table::new(heading);
+    for PartitionLag { partition, committed, end, lag, time_lag, owner } in lags {
+        table.push([
+            partition.0,
+            partition.1.to_string(),
+            optional(committed),
+            optional(end),
+            optional(lag),
+            optional(time_lag.map(format_duration)),
+            optional(owner.map(|member| &member.id)),
+            optional(owner.map(|member| &member.client_id)),
+            optional(owner.map(|member| &member.host)),
+        ]);
+    }
+    Ok(table.write(out)?)
+}
+
+/// The lag of each partition that is assigned or has a committed offset.
+async fn partition_lags<'a>(
+    cluster: &mut Cluster,
+    group: &'a GroupDescription,
+) -> Result<Vec<PartitionLag<'a>>, CommandError> {
+    let committed = lag::by_partition(cluster.committed(&group.group).await?);
+    let owners = owners(group);
+    let partitions: BTreeSet<&PartitionKey> =
+        committed.keys().chain(owners.keys().copied()).collect();
+    let log_offsets = lag::log_offsets(cluster, partitions.iter().copied()).await?;
+    let mut lags = Vec::new();
+    for partition in partitions {
+        let committed = committed.get(partition).copied();
+        let log = log_offsets.get(partition).copied();
+        let lag = committed.zip(log).map(|(committed, log)| lag::lag(committed, log));
+        let time_lag = match committed.zip(log).filter(|_| lag > Some(0)) {
+            Some((committed, log)) => time_lag(cluster, partition, committed, log).await?,
+            None => None,
+        };
+        let end = log.map(|log| log.high_watermark);
+        let owner = owners.get(partition).copied();
+        lags.push(PartitionLag {
+            partition: partition.clone(),
+            committed,
+            end,
+            lag,
+            time_lag,
+            owner,
+        });
+    }
+    Ok(lags)
+}
+
+/// The member that each partition is assigned to.
+fn owners(group: &GroupDescription) -> BTreeMap<&PartitionKey, &GroupMember> {
+    let members = group.members.iter();
+    members
+        .flat_map(|member| member.assignment.iter().map(move |partition| (partition, member)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_types::PartitionIndex;
+
+    use super::*;
+
+    #[test]
+    fn assignment_uses_the_syntax_of_the_topic_flag() {
+        let partition = |topic: &str, index| (topic.to_owned(), PartitionIndex::new(index));
+        assert_eq!(
+            assignment(&[partition("t", 0), partition("t", 12), partition("u", 1)]),
+            "t:0,12 u:1"
+        );
+        assert_eq!(assignment(&[]), "");
+    }
+}

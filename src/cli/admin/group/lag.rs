@@ -1,0 +1,160 @@
+//! Computes consumer lag from committed offsets and log offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cli_base::CommandError;
+use highwater_kafka::ErrorCode;
+use highwater_kafka_client::{
+    Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset, Topics,
+};
+use highwater_log::Isolation;
+use highwater_types::lag::unread;
+use highwater_types::{Offset, PartitionIndex};
+
+pub(super) use highwater_kafka_client::PartitionKey;
+
+pub(crate) const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
+
+/// The offset range of a partition that consumers can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogOffsets {
+    /// The log start offset.
+    pub(super) log_start_offset: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+}
+
+/// The number of offsets that a group has yet to consume.
+pub fn lag(committed: Offset, log_offsets: LogOffsets) -> i64 {
+    unread(committed, (log_offsets.log_start_offset, log_offsets.high_watermark))
+}
+
+/// The positions of a share group. Kafka's protocol reports no lag without a start offset, but a
+/// group that starts at the earliest offset has yet to finish the whole log. So has any group in a
+/// partition that was added to one of its topics.
+pub(crate) async fn share_offsets(
+    cluster: &mut Cluster,
+    group: &str,
+) -> Result<Vec<ShareOffset>, CommandError> {
+    let mut offsets = cluster.share_offsets(group).await?;
+    let unstarted = offsets.iter().filter(|position| position.start_offset.is_none());
+    let mut unstarted: Vec<_> = unstarted.map(|position| position.partition.clone()).collect();
+    if !unstarted.is_empty() && !starts_at_earliest(cluster, group).await {
+        unstarted.clear();
+    }
+    for partition in added_partitions(cluster, &offsets).await? {
+        unstarted.push(partition.clone());
+        offsets.push(ShareOffset { partition, start_offset: None, lag: None });
+    }
+    offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
+    let unstarted = BTreeSet::from_iter(unstarted);
+    let behind = offsets.iter().filter(|position| position.lag.is_some_and(|lag| lag > 0));
+    let behind = behind.map(|position| &position.partition);
+    let logs = log_offsets(cluster, behind.chain(&unstarted)).await?;
+    for position in &mut offsets {
+        // A stored start offset follows the log start offset only at the group's next fetch.
+        if let Some(log) = logs.get(&position.partition) {
+            let whole_log = lag(log.log_start_offset, *log);
+            position.lag = Some(position.lag.map_or(whole_log, |lag| lag.min(whole_log)));
+        }
+    }
+    Ok(offsets)
+}
+
+/// The further partitions of the topics in `known`.
+async fn added_partitions(
+    cluster: &mut Cluster,
+    known: &[ShareOffset],
+) -> Result<Vec<PartitionKey>, CommandError> {
+    let known: BTreeSet<_> = known.iter().map(|position| &position.partition).collect();
+    let mut names: Vec<_> = known.iter().map(|(topic, _)| topic.as_str()).collect();
+    names.dedup();
+    let mut added = Vec::new();
+    for name in names {
+        let described = match cluster.describe(Topics::Named(&[name])).await {
+            // It was deleted meanwhile.
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            described => described?,
+        };
+        let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+        let all =
+            partitions.map(|partition| (name.to_owned(), PartitionIndex::new(partition.index)));
+        added.extend(all.filter(|partition| !known.contains(partition)));
+    }
+    Ok(added)
+}
+
+/// False if the caller may not describe the group's configs.
+async fn starts_at_earliest(cluster: &mut Cluster, group: &str) -> bool {
+    let configs = cluster.describe_configs(ConfigResource::Group(group)).await.unwrap_or_default();
+    let reset = configs.iter().find(|entry| entry.name == SHARE_OFFSET_RESET);
+    let reset = reset.and_then(|entry| entry.value.as_deref());
+    reset.is_some_and(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
+}
+
+/// Indexes committed offsets by partition.
+pub(super) fn by_partition(committed: Vec<CommittedOffset>) -> BTreeMap<PartitionKey, Offset> {
+    committed.into_iter().map(|entry| ((entry.topic, entry.partition), entry.offset)).collect()
+}
+
+/// Fetches the offset range of each partition. Partitions that do not exist are omitted.
+pub async fn log_offsets(
+    cluster: &mut Cluster,
+    partitions: impl IntoIterator<Item = &PartitionKey>,
+) -> Result<BTreeMap<PartitionKey, LogOffsets>, CommandError> {
+    let mut by_topic: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
+    for (topic, partition) in partitions {
+        by_topic.entry(topic).or_default().push(*partition);
+    }
+    let mut all = BTreeMap::new();
+    for (topic, mut partitions) in by_topic {
+        partitions.sort();
+        partitions.dedup();
+        let first = offsets(cluster, topic, &partitions, OffsetAt::Earliest).await?;
+        let end = offsets(cluster, topic, &partitions, OffsetAt::Latest).await?;
+        for (partition, first) in first {
+            if let Some(end) = end.get(&partition) {
+                all.insert(
+                    (topic.to_owned(), partition),
+                    LogOffsets { log_start_offset: first, high_watermark: *end },
+                );
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Lists an offset for each of a topic's `partitions`. Partitions that do not exist are omitted.
+pub(super) async fn offsets(
+    cluster: &mut Cluster,
+    topic: &str,
+    partitions: &[PartitionIndex],
+    at: OffsetAt,
+) -> Result<BTreeMap<PartitionIndex, Offset>, CommandError> {
+    let listed = cluster.list_offsets(topic, partitions, at, Isolation::ReadUncommitted).await;
+    listed.into_iter().filter_map(skip_unknown_partition).collect()
+}
+
+fn skip_unknown_partition(
+    (partition, result): ListedPartition,
+) -> Option<Result<(PartitionIndex, Offset), CommandError>> {
+    match result {
+        Ok(listed) => Some(Ok((partition, listed.offset))),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+        Err(error) => Some(Err(error.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_is_never_negative() {
+        let log_offsets =
+            LogOffsets { log_start_offset: Offset::new(3), high_watermark: Offset::new(10) };
+        assert_eq!(lag(Offset::new(4), log_offsets), 6);
+        assert_eq!(lag(Offset::new(10), log_offsets), 0);
+        assert_eq!(lag(Offset::new(11), log_offsets), 0);
+    }
+}

@@ -1,0 +1,128 @@
+//! `highwater queue describe`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::format::{OutputArguments, partitions_json};
+use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_kafka_client::{PartitionKey, ShareGroupDescription, ShareGroupMember, ShareOffset};
+use highwater_types::Offset;
+use serde_json::{Value, json};
+
+use crate::group::describe::{assignment, member_count};
+use crate::group::lag::{self, LogOffsets};
+
+#[derive(Debug, Args)]
+pub struct DescribeArguments {
+    /// Group id
+    group: String,
+    /// Show the members and their assignments instead of the offsets
+    #[arg(long)]
+    members: bool,
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+/// Everything that is known about a group.
+struct Description {
+    group: ShareGroupDescription,
+    offsets: Vec<ShareOffset>,
+    logs: BTreeMap<PartitionKey, LogOffsets>,
+}
+
+pub(super) async fn describe(
+    arguments: &DescribeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let group = cluster.describe_share_group(&arguments.group).await?;
+    highwater_cli_records::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
+    let offsets = lag::share_offsets(&mut cluster, &arguments.group).await?;
+    let logs =
+        lag::log_offsets(&mut cluster, offsets.iter().map(|position| &position.partition)).await?;
+    let all = Description { group, offsets, logs };
+    let text = |out: &mut dyn Write| {
+        let ShareGroupDescription { group, state, members, .. } = &all.group;
+        writeln!(out, "{}  share  {state}  {}", printable(group), member_count(members.len()))?;
+        if arguments.members { all.write_members(out) } else { all.write_offsets(out) }
+    };
+    Ok(arguments.output.write(out, || all.json(), text)?)
+}
+
+impl Description {
+    fn write_offsets(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.offsets.is_empty() {
+            return writeln!(out, "no offsets");
+        }
+        let mut table = Table::new(["topic", "partition", "start", "end", "lag", "members"]);
+        for ShareOffset { partition, start_offset, lag } in &self.offsets {
+            table.push([
+                partition.0.clone(),
+                partition.1.to_string(),
+                optional(*start_offset),
+                optional(self.end_of(partition)),
+                optional(*lag),
+                self.members_of(partition).count().to_string(),
+            ]);
+        }
+        table.write(out)
+    }
+
+    fn write_members(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.group.members.is_empty() {
+            return Ok(());
+        }
+        let mut table = Table::new(["member", "client", "host", "epoch", "assignment"]);
+        for member in &self.group.members {
+            let ShareGroupMember { id, client_id, host, epoch, .. } = member.clone();
+            table.push([id, client_id, host, epoch.to_string(), assignment(&member.assignment)]);
+        }
+        table.write(out)
+    }
+
+    fn json(&self) -> Value {
+        let member = |member: &ShareGroupMember| {
+            json!({
+                "memberId": member.id,
+                "clientId": member.client_id,
+                "host": member.host,
+                "epoch": member.epoch,
+                "assignment": partitions_json(&member.assignment),
+            })
+        };
+        let offset = |ShareOffset { partition, start_offset, lag }: &ShareOffset| {
+            json!({
+                "topic": partition.0,
+                "partition": partition.1.get(),
+                "startOffset": start_offset.map(Offset::get),
+                "endOffset": self.end_of(partition).map(Offset::get),
+                "lag": lag,
+                "memberIds": self.members_of(partition).map(|member| &member.id).collect::<Vec<_>>(),
+            })
+        };
+        json!({
+            "group": self.group.group,
+            "state": self.group.state,
+            "groupEpoch": self.group.group_epoch,
+            "assignmentEpoch": self.group.assignment_epoch,
+            "members": self.group.members.iter().map(member).collect::<Value>(),
+            "offsets": self.offsets.iter().map(offset).collect::<Value>(),
+        })
+    }
+
+    fn end_of(&self, partition: &PartitionKey) -> Option<Offset> {
+        self.logs.get(partition).map(|log| log.high_watermark)
+    }
+
+    fn members_of(&self, partition: &PartitionKey) -> impl Iterator<Item = &ShareGroupMember> {
+        self.group
+            .members
+            .iter()
+            .filter(move |member| member.assignment.binary_search(partition).is_ok())
+    }
+}

@@ -1,0 +1,127 @@
+//! `highwater txn describe`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::datetime::format_timestamp;
+use highwater_cli_base::output::format::{OutputArguments, partitions_json};
+use highwater_cli_base::output::human::format_duration;
+use highwater_cli_base::output::table::printable;
+use highwater_env::{Clock, SystemClock};
+use highwater_kafka_client::TransactionDescription;
+use highwater_types::Timestamp;
+use serde_json::{Value, json};
+
+use super::elapsed;
+
+#[derive(Debug, Args)]
+pub struct DescribeArguments {
+    /// Transactional ids
+    #[arg(required = true, value_name = "TRANSACTIONAL-ID")]
+    ids: Vec<String>,
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn describe(
+    arguments: &DescribeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let mut documents = Vec::new();
+    for id in &arguments.ids {
+        let described = cluster.describe_transaction(id).await?;
+        match arguments.output.is_json() {
+            true => documents.push(json(&described)),
+            false => show(&described, SystemClock::default().wall(), out)?,
+        }
+    }
+    Ok(arguments.output.write(out, || documents.into(), |_| Ok(()))?)
+}
+
+fn json(described: &TransactionDescription) -> Value {
+    json!({
+        "transactionalId": described.id,
+        "state": described.state,
+        "producerId": described.producer.id.get(),
+        "producerEpoch": described.producer.epoch.get(),
+        "timeoutMs": described.timeout_ms,
+        "startTimestamp": described.start.map(Timestamp::get),
+        "partitions": partitions_json(&described.partitions),
+    })
+}
+
+fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write) -> io::Result<()> {
+    let TransactionDescription { id, state, producer, timeout_ms, start, partitions } = described;
+    let timeout = Duration::from_millis(u64::try_from(*timeout_ms).unwrap_or(0));
+    let id = printable(id);
+    let timeout = match *timeout_ms {
+        i32::MAX => "none (two-phase commit)".to_owned(),
+        _ => format_duration(timeout),
+    };
+    writeln!(out, "{id}  {state}  {producer}  timeout {timeout}")?;
+    let Some(start) = start else { return Ok(()) };
+    let age = format_duration(elapsed(*start, now));
+    let what = if is_open(state) { "open" } else { "last" };
+    writeln!(out, "  {what} transaction started {age} ago, at {}", format_timestamp(*start))?;
+    for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
+        let indexes: Vec<String> = topic.iter().map(|(_, index)| index.to_string()).collect();
+        writeln!(out, "  {}:{}", topic[0].0, indexes.join(","))?;
+    }
+    Ok(())
+}
+
+/// Whether a transaction in this state blocks `read_committed` consumers.
+fn is_open(state: &str) -> bool {
+    state == "Ongoing" || state.starts_with("Prepare")
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_types::{PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
+
+    use super::*;
+
+    fn text(state: &str, start: Option<i64>, partitions: &[(&str, i32)]) -> String {
+        let named =
+            |(topic, index): &(&str, i32)| ((*topic).to_owned(), PartitionIndex::new(*index));
+        let described = TransactionDescription {
+            id: "shipping".to_owned(),
+            state: state.to_owned(),
+            producer: ProducerIdAndEpoch { id: ProducerId::new(7), epoch: ProducerEpoch::new(3) },
+            timeout_ms: 60_000,
+            start: start.map(Timestamp::new),
+            partitions: partitions.iter().map(named).collect(),
+        };
+        let mut out = Vec::new();
+        show(&described, Timestamp::new(65_000), &mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn an_open_transaction_shows_its_age_and_its_partitions() {
+        let partitions = [("orders", 0), ("orders", 4), ("returns", 1)];
+        let expected = "shipping  Ongoing  producer 7 epoch 3  timeout 1m0s\n  \
+            open transaction started 1m4s ago, at 1970-01-01T00:00:01.000Z\n  orders:0,4\n  returns:1\n";
+        assert_eq!(text("Ongoing", Some(1_000), &partitions), expected);
+    }
+
+    #[test]
+    fn completed_transaction_is_not_shown_as_open() {
+        let text = text("CompleteAbort", Some(64_000), &[]);
+        assert!(
+            text.ends_with("  last transaction started 1.0s ago, at 1970-01-01T00:01:04.000Z\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn id_without_a_transaction_prints_one_line() {
+        assert_eq!(text("Empty", None, &[]).lines().count(), 1);
+    }
+}

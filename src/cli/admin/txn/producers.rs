@@ -1,0 +1,73 @@
+//! `highwater txn producers`.
+
+use std::io::Write;
+
+use clap::Args;
+use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::human::format_duration;
+use highwater_cli_base::output::table::Table;
+use highwater_env::{Clock, SystemClock};
+use highwater_kafka_client::ActiveProducer;
+use highwater_types::{Offset, Timestamp};
+use serde_json::{Value, json};
+
+use super::{PartitionArguments, elapsed};
+
+#[derive(Debug, Args)]
+pub struct ProducersArguments {
+    #[command(flatten)]
+    partition: PartitionArguments,
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn list(
+    arguments: &ProducersArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let PartitionArguments { topic, partition } = &arguments.partition;
+    let producers = cluster.describe_producers(topic, *partition).await?;
+    let now = SystemClock::default().wall();
+    let age =
+        |last: Timestamp| (last >= Timestamp::new(0)).then(|| format_duration(elapsed(last, now)));
+    let heading = [
+        "producer id",
+        "epoch",
+        "coordinator epoch",
+        "last sequence",
+        "last write",
+        "open since offset",
+    ];
+    let mut table = Table::new(heading);
+    for active in &producers {
+        table.push([
+            active.producer.id.to_string(),
+            active.producer.epoch.to_string(),
+            active.coordinator_epoch.to_string(),
+            active.last_sequence.to_string(),
+            age(active.last_timestamp).map(|age| format!("{age} ago")).unwrap_or_default(),
+            active.transaction_start.map(|start| start.to_string()).unwrap_or_default(),
+        ]);
+    }
+    Ok(arguments.output.write(
+        out,
+        || producers.iter().map(json).collect(),
+        |out| table.write(out),
+    )?)
+}
+
+pub(super) fn json(active: &ActiveProducer) -> Value {
+    json!({
+        "producerId": active.producer.id.get(),
+        "producerEpoch": active.producer.epoch.get(),
+        "coordinatorEpoch": active.coordinator_epoch,
+        "lastSequence": active.last_sequence,
+        "lastTimestamp": Some(active.last_timestamp.get()).filter(|millis| *millis >= 0),
+        "transactionStartOffset": active.transaction_start.map(Offset::get),
+    })
+}

@@ -1,0 +1,59 @@
+//! What all commands share: their error, the options of a broker and of a connection, and output.
+
+#![deny(unsafe_code)]
+
+pub mod broker_arguments;
+pub mod connect;
+pub mod datetime;
+pub mod kafka_tools;
+pub mod output;
+pub mod process;
+
+use std::io;
+
+use highwater_broker::redrive::Refusal;
+
+/// Why a command failed. The message is written to standard error.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    /// The command line or configuration is invalid: exit code 2.
+    #[error("{0}")]
+    Usage(String),
+    /// The operation failed: exit code 1.
+    #[error("{0}")]
+    Failed(String),
+    /// The output could not be written: exit code 1, or 0 for a broken pipe.
+    #[error("failed to write the output: {0}")]
+    Output(#[from] io::Error),
+}
+
+impl CommandError {
+    /// The exit code of the process.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Usage(_) => 2,
+            Self::Failed(_) => 1,
+            // `highwater config list | head` is not a failure.
+            Self::Output(e) if e.kind() == io::ErrorKind::BrokenPipe => 0,
+            Self::Output(_) => 1,
+        }
+    }
+}
+
+impl From<Refusal> for CommandError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Failed(match &refusal {
+            Refusal::Lost(_) => {
+                format!("{refusal}; pass --skip-lost to continue without such records")
+            }
+            Refusal::Compacted(topic) | Refusal::MayBeCompacted(topic) => {
+                format!("{refusal}\nUse --to with another topic, or --to {topic} to go ahead.")
+            }
+            Refusal::InvalidCursor
+            | Refusal::Hidden(_)
+            | Refusal::Uncommitted(_)
+            | Refusal::IntoItself(_)
+            | Refusal::Fenced => refusal.to_string(),
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! `--output`: every command that lists or describes prints either text or one JSON document.
+//!
+//! Field names are in camel case and stay as released. Counts, offsets, sizes in bytes and times in
+//! milliseconds are numbers, and what is unknown is `null`.
+
+use std::io::{self, Write};
+
+use clap::{Args, ValueEnum};
+use highwater_kafka_client::PartitionKey;
+use serde_json::{Value, json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Text for people
+    #[value(alias = "table")]
+    Text,
+    /// JSON for programs
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OutputArguments {
+    /// Output format
+    #[arg(long, short, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
+    output: Format,
+}
+
+impl OutputArguments {
+    pub fn is_json(self) -> bool {
+        self.output == Format::Json
+    }
+
+    /// Writes a result in the requested format.
+    pub fn write(
+        self,
+        out: &mut dyn Write,
+        json: impl FnOnce() -> Value,
+        text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()> {
+        if self.is_json() { write_json(out, &json()) } else { text(out) }
+    }
+}
+
+pub fn write_json(out: &mut dyn Write, document: &Value) -> io::Result<()> {
+    writeln!(out, "{document:#}")
+}
+
+pub fn partitions_json(partitions: &[PartitionKey]) -> Value {
+    let json = |(topic, index): &PartitionKey| json!({ "topic": topic, "partition": index.get() });
+    partitions.iter().map(json).collect()
+}

@@ -1,0 +1,216 @@
+//! Formats a record as one line of output.
+
+use std::io::{self, Write};
+
+use clap::{Args, ValueEnum};
+use highwater_cli_base::CommandError;
+use highwater_cli_base::datetime::format_timestamp;
+use highwater_cli_base::output::format::Format;
+use highwater_types::PartitionIndex;
+
+use super::template::Template;
+use crate::record::{self, Record};
+
+/// The output options of `consume`.
+#[derive(Clone, Debug, Args)]
+pub struct LineFormat {
+    /// Fields to print before the value, in this order
+    #[arg(
+        long,
+        value_name = "FIELD,...",
+        value_enum,
+        value_delimiter = ',',
+        conflicts_with = "json"
+    )]
+    print: Vec<Column>,
+    /// Separator between fields (default: tab)
+    #[arg(long, value_name = "TEXT", default_value = "\t", hide_default_value = true)]
+    separator: String,
+    /// Text to print for a null key or value (default: null; with --format, nothing)
+    #[arg(long, value_name = "TEXT")]
+    null: Option<String>,
+    /// Print each record by a template, as kcat's -f: %s value, %k key, %S and %K their lengths
+    /// (-1 for null), %R the value's length as 4 bytes, %t topic, %p partition, %o offset, %T
+    /// timestamp, %h headers, %%, \n, \r, \t and \xNN
+    #[arg(
+        long,
+        value_name = "TEMPLATE",
+        allow_hyphen_values = true,
+        conflicts_with_all = ["print", "json", "separator", "output"]
+    )]
+    format: Option<Template>,
+    /// Output format; `json` is the same as --json
+    #[arg(long, short, value_name = "FORMAT", value_enum, conflicts_with_all = ["print", "json"])]
+    output: Option<Format>,
+    /// Print one JSON object per record, with all fields; non-UTF-8 data is also given in
+    /// keyBase64, valueBase64 and headersBase64
+    #[arg(long)]
+    json: bool,
+    /// Print keys and values in hexadecimal
+    #[arg(long, conflicts_with_all = ["json", "output"])]
+    hex: bool,
+}
+
+/// A field of a record.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Column {
+    /// Milliseconds since the Unix epoch
+    Timestamp,
+    /// The timestamp in ISO 8601, in UTC
+    Time,
+    /// Topic name
+    Topic,
+    /// Partition number
+    Partition,
+    /// Record offset
+    Offset,
+    /// Comma-separated name:value pairs
+    Headers,
+    /// Record key
+    Key,
+}
+
+impl LineFormat {
+    /// Sets the template given with `-f`, whose conflicts the parser cannot check.
+    pub(super) fn set_template(&mut self, template: Template) -> Result<(), CommandError> {
+        if self.json || self.output.is_some() || self.format.is_some() || !self.print.is_empty() {
+            let text =
+                "a template cannot be used with --json, --output, --print or another template";
+            return Err(CommandError::Usage(text.to_owned()));
+        }
+        self.format = Some(template);
+        Ok(())
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.json || self.output == Some(Format::Json)
+    }
+
+    pub fn write(
+        &self,
+        out: &mut dyn Write,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> io::Result<()> {
+        let in_hex = self.hex.then(|| to_hex(record));
+        let record = in_hex.as_ref().unwrap_or(record);
+        if let Some(template) = &self.format {
+            let null = self.null.as_deref().unwrap_or_default();
+            return template.write(out, topic, partition, record, null.as_bytes());
+        }
+        if self.is_json() {
+            return writeln!(out, "{}", record::json::encode(topic, partition, record));
+        }
+        for column in &self.print {
+            self.write_column(*column, out, topic, partition, record)?;
+            out.write_all(self.separator.as_bytes())?;
+        }
+        out.write_all(self.or_null(record.value.as_deref()))?;
+        out.write_all(b"\n")
+    }
+
+    fn write_column(
+        &self,
+        column: Column,
+        out: &mut dyn Write,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> io::Result<()> {
+        match column {
+            Column::Timestamp => write!(out, "{}", record.timestamp),
+            Column::Time => write!(out, "{}", format_timestamp(record.timestamp)),
+            Column::Topic => write!(out, "{topic}"),
+            Column::Partition => write!(out, "{partition}"),
+            Column::Offset => write!(out, "{}", record.offset),
+            Column::Key => out.write_all(self.or_null(record.key.as_deref())),
+            Column::Headers => record::write_headers(record, out, ":", self.or_null(None)),
+        }
+    }
+
+    fn or_null<'a>(&'a self, bytes: Option<&'a [u8]>) -> &'a [u8] {
+        bytes.unwrap_or(self.null.as_deref().unwrap_or("null").as_bytes())
+    }
+}
+
+fn to_hex(record: &Record) -> Record {
+    Record {
+        key: record.key.as_deref().map(hex_digits),
+        value: record.value.as_deref().map(hex_digits),
+        headers: record.headers.clone(),
+        ..*record
+    }
+}
+
+fn hex_digits(bytes: &[u8]) -> Vec<u8> {
+    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    halves.map(|half| b"0123456789abcdef"[usize::from(half)]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_types::{Offset, Timestamp};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn line(format: &LineFormat) -> String {
+        let record = Record {
+            offset: Offset::new(5),
+            timestamp: Timestamp::new(9),
+            key: None,
+            value: Some(b"v".to_vec()),
+            headers: vec![("h".to_owned(), Some(b"1".to_vec())), ("n".to_owned(), None)],
+        };
+        let mut out = Vec::new();
+        format.write(&mut out, "t", PartitionIndex::new(2), &record).expect("memory");
+        String::from_utf8(out).expect("text")
+    }
+
+    fn format(print: Vec<Column>, json: bool) -> LineFormat {
+        LineFormat {
+            print,
+            separator: "|".to_owned(),
+            null: Some("NULL".to_owned()),
+            format: None,
+            output: None,
+            json,
+            hex: false,
+        }
+    }
+
+    #[test]
+    fn fields_are_printed_in_the_requested_order() {
+        assert_eq!(line(&format(Vec::new(), false)), "v\n");
+        use Column::{Headers, Key, Offset, Partition, Timestamp};
+        let all = vec![Offset, Partition, Timestamp, Headers, Key];
+        assert_eq!(line(&format(all, false)), "5|2|9|h:1,n:NULL|NULL|v\n");
+    }
+
+    #[test]
+    fn json_distinguishes_null_from_text() {
+        let value: Value = serde_json::from_str(&line(&format(Vec::new(), true))).expect("JSON");
+        assert_eq!(value["key"], Value::Null);
+        assert_eq!(value["value"], "v");
+        assert_eq!(value["headers"], json!([["h", "1"], ["n", null]]));
+        assert_eq!(value["offset"], 5);
+        assert_eq!(value["topic"], "t");
+        assert!(!value.to_string().contains("Base64"));
+    }
+
+    #[test]
+    fn json_preserves_non_utf_8_bytes() {
+        let record = Record {
+            offset: Offset::ZERO,
+            timestamp: Timestamp::new(9),
+            key: Some(vec![0x80]),
+            value: Some(vec![0xff, 0xfe]),
+            headers: vec![("h".to_owned(), Some(vec![0, 0xff])), ("n".to_owned(), None)],
+        };
+        let value = record::json::encode("t", PartitionIndex::new(0), &record);
+        assert_eq!([&value["keyBase64"], &value["valueBase64"]], ["gA==", "//4="]);
+        assert_eq!(value["headersBase64"], json!([["h", "AP8="], ["n", null]]));
+        assert_eq!(value["value"], "\u{fffd}\u{fffd}");
+    }
+}

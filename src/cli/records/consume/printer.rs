@@ -1,0 +1,129 @@
+//! Writes records to the output and applies the filters and `--max`.
+
+use std::io::Write;
+
+use highwater_cli_base::CommandError;
+use highwater_cli_base::output::progress::Progress;
+use highwater_types::PartitionIndex;
+
+use super::consumer::{Consumer, ConsumerOptions};
+use super::filter::RecordFilter;
+use super::format::LineFormat;
+use crate::record::Record;
+#[cfg(feature = "gateway")]
+use crate::{record::json, schema::RecordDecoder};
+
+pub(super) struct Printer<'a> {
+    format: &'a LineFormat,
+    filter: &'a RecordFilter,
+    remaining: Option<u64>,
+    out: &'a mut dyn Write,
+    progress: Progress,
+    #[cfg(feature = "gateway")]
+    decoder: Option<RecordDecoder>,
+}
+
+impl<'a> Printer<'a> {
+    pub fn new(
+        format: &'a LineFormat,
+        filter: &'a RecordFilter,
+        max: Option<u64>,
+        out: &'a mut dyn Write,
+    ) -> Self {
+        Self {
+            format,
+            filter,
+            remaining: max,
+            out,
+            progress: Progress::for_output(),
+            #[cfg(feature = "gateway")]
+            decoder: None,
+        }
+    }
+
+    #[cfg(feature = "gateway")]
+    pub fn decode_with(&mut self, decoder: Option<RecordDecoder>) {
+        self.decoder = decoder;
+    }
+
+    pub fn wants_more(&self) -> bool {
+        self.remaining != Some(0)
+    }
+
+    /// Prints and flushes records that were fetched as `bytes`, and returns how many it has
+    /// printed or filtered out.
+    pub async fn print(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        records: &[Record],
+        bytes: u64,
+    ) -> Result<usize, CommandError> {
+        let mut count = 0;
+        while count < records.len() && self.wants_more() {
+            if self.print_if_matching(topic, partition, &records[count]).await? {
+                self.remaining = self.remaining.map(|left| left - 1);
+            }
+            count += 1;
+        }
+        self.out.flush()?;
+        self.progress.add_records(count as u64, bytes);
+        Ok(count)
+    }
+
+    async fn print_if_matching(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> Result<bool, CommandError> {
+        #[cfg(feature = "gateway")]
+        if let Some(decoder) = &mut self.decoder {
+            if !(self.format.is_json() && decoder.has_payloads()) {
+                let decoded = decoder.decode(topic, record).await?;
+                return self.write_if_matching(topic, partition, &decoded);
+            }
+            let matches = if self.filter.reads_content() {
+                self.filter.matches(&decoder.decode(topic, record).await?)
+            } else {
+                self.filter.matches(record)
+            };
+            if matches {
+                let payloads = decoder.payloads(topic, record).await?;
+                writeln!(self.out, "{}", json::with_payloads(topic, partition, record, payloads))?;
+            }
+            return Ok(matches);
+        }
+        self.write_if_matching(topic, partition, record)
+    }
+
+    fn write_if_matching(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        record: &Record,
+    ) -> Result<bool, CommandError> {
+        let matches = self.filter.matches(record);
+        if matches {
+            self.format.write(self.out, topic, partition, record)?;
+        }
+        Ok(matches)
+    }
+
+    /// Prints what a consumer delivers.
+    pub async fn print_all(&mut self, options: ConsumerOptions) -> Result<(), CommandError> {
+        let mut consumer = Consumer::start(options)?;
+        let printed = self.print_deliveries(&mut consumer).await;
+        consumer.close().and(printed)
+    }
+
+    async fn print_deliveries(&mut self, consumer: &mut Consumer) -> Result<(), CommandError> {
+        while self.wants_more() {
+            let Some(delivery) = consumer.next().await else { break };
+            let (topic, partition) = &delivery.partition;
+            let count = self.print(topic, *partition, &delivery.records, delivery.bytes).await?;
+            delivery.confirm(count);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! Finds out what has become of the records of a schedule partition, by consuming it.
+
+use std::time::Duration;
+
+use highwater_cli_base::CommandError;
+use highwater_kafka_client::{Cluster, FetchFrom, OffsetAt};
+use highwater_log::{Isolation, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled};
+use highwater_types::PartitionIndex;
+
+const FETCH_BYTES: i32 = 4 << 20;
+
+/// Returns the selected records of a schedule partition in offset order. Cancellations, journal
+/// entries and deleted records are not among them.
+pub(crate) async fn scheduled_records(
+    cluster: &mut Cluster,
+    topic: &str,
+    partition: PartitionIndex,
+    selection: ScheduleSelection,
+    id: Option<&str>,
+) -> Result<Vec<Scheduled>, CommandError> {
+    let isolation = Isolation::ReadUncommitted;
+    let start =
+        cluster.offsets(topic, &[partition], OffsetAt::Earliest, isolation).await?[&partition];
+    let end = cluster.offsets(topic, &[partition], OffsetAt::Latest, isolation).await?[&partition];
+    let window = ScheduleWindow { id: id.map(Into::into), ..ScheduleWindow::default() };
+    let mut history = ScheduleHistory::new(partition, start, selection).within(window);
+    while history.next_offset() < end {
+        let offset = history.next_offset();
+        let (fetched, _) = cluster
+            .fetch(FetchFrom {
+                topic,
+                partition,
+                offset,
+                wait: Duration::ZERO,
+                bytes_max: FETCH_BYTES,
+                isolation,
+            })
+            .await?;
+        // The broker delays the next request of a client that it has throttled.
+        let is_throttled = fetched.high_watermark.get() < 0;
+        if fetched.records.is_empty() && !is_throttled {
+            break;
+        }
+        history.read(&fetched.records)?;
+    }
+    Ok(history.into_records())
+}
