@@ -13,6 +13,7 @@ use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_admin as admin;
 use highwater_gateway_grpc as grpc;
 use highwater_gateway_registry::{self as registry, Registry};
 use highwater_gateway_rest as rest;
@@ -112,7 +113,7 @@ impl Services {
         let apis = [
             rest::v2::routes(context, consumers, registry),
             rest::v3::routes(context, registry),
-            rest::admin::routes(context),
+            admin::routes(context, transactions),
             rest::extensions::routes(context, registry),
             console::routes(),
             rest::queues::routes(context, registry),

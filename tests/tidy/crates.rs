@@ -21,7 +21,7 @@ const COMPONENTS: &[&str] =
 /// What every front end may depend on, besides the base. It does not include `storage`.
 const CORE: &[&str] = &["security", "records", "log", "metadata", "coordinator", "broker"];
 const BELOW_ROUTES: &[&str] = &["monitoring", "gateway/schema", "gateway/service"];
-const ROUTES: &[&str] = &["gateway/registry", "gateway/rest", "gateway/grpc"];
+const ROUTES: &[&str] = &["gateway/registry", "gateway/rest", "gateway/admin", "gateway/grpc"];
 
 /// The folder of each crate below `src`, and the groups of crates that it may depend on.
 const LAYERS: &[(&str, &[&[&str]])] = &[
@@ -52,6 +52,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("gateway/service", &[BASE, CORE, &["monitoring", "gateway/schema"]]),
     ("gateway/registry", &[BASE, CORE, BELOW_ROUTES]),
     ("gateway/rest", &[BASE, CORE, BELOW_ROUTES, &["layouts", "gateway/registry"]]),
+    ("gateway/admin", &[BASE, CORE, BELOW_ROUTES, &["gateway/registry", "gateway/rest"]]),
     ("gateway/grpc", &[BASE, CORE, BELOW_ROUTES, &["gateway/registry"]]),
     ("gateway", &[BASE, CORE, BELOW_ROUTES, ROUTES]),
 ];

@@ -24,8 +24,8 @@ const NUMBERS: [(&str, KnownFormat); 3] = [
     ("offset", KnownFormat::Int64),
 ];
 
-/// Makes GET requests for `routes` wait while [`READS_MAX`] of them are in progress.
-pub(super) fn limit_reads(routes: Routes) -> Routes {
+/// Makes GET requests for `routes` wait while `READS_MAX` of them are in progress.
+pub fn limit_reads(routes: Routes) -> Routes {
     routes.route_layer(from_fn_with_state(Arc::new(Semaphore::new(READS_MAX)), take_turn))
 }
 
@@ -36,7 +36,7 @@ async fn take_turn(State(turns): State<Arc<Semaphore>>, request: Request, next: 
 }
 
 /// Adds `tag`, the path parameters and the error response to the description of every operation.
-pub(super) fn complete_description(mut routes: Routes, tag: &str) -> Routes {
+pub fn complete_description(mut routes: Routes, tag: &str) -> Routes {
     let content = Content::new(Some(Ref::from_schema_name(ApiError::name())));
     let error =
         ResponseBuilder::new().description("An error").content(reply::JSON, content).build();
@@ -57,7 +57,7 @@ pub(super) fn complete_description(mut routes: Routes, tag: &str) -> Routes {
     routes
 }
 
-pub(super) fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
+pub fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
     let PathItem { get, put, post, patch, delete, .. } = item;
     [get, put, post, patch, delete].into_iter().flatten()
 }

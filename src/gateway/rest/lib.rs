@@ -1,12 +1,11 @@
-//! The REST APIs: Confluent's, and our extensions.
+//! The REST APIs: Confluent's, and our extensions. The administrative routes are in `gateway/admin`.
 
 #![deny(unsafe_code)]
 
-pub mod admin;
 mod compact;
-mod conventions;
+pub mod conventions;
 pub mod extensions;
-mod measured;
+pub mod measured;
 pub mod queues;
 mod records;
 mod renderer;

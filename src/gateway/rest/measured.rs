@@ -10,7 +10,7 @@ use highwater_gateway_service::http::reply;
 use serde::Serialize;
 
 /// Responds with `value`, which is serialized twice: first only to learn how much memory it needs.
-pub(super) async fn json<T: Serialize + Send + 'static>(
+pub async fn json<T: Serialize + Send + 'static>(
     session: &Session,
     value: T,
 ) -> Result<Response, ApiError> {

@@ -1,6 +1,5 @@
 //! The routes for queues, dead letters and schedules.
 
-mod admin;
 mod dead_letters;
 mod receive;
 mod schedule_bodies;
@@ -18,7 +17,7 @@ use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::conventions::{complete_description, limit_reads};
+use super::conventions::complete_description;
 use super::measured;
 use super::renderer::ViewQuery;
 use super::shown::{Presenter, View};
@@ -32,12 +31,6 @@ struct Services {
 
 pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
     let services = Services { context: Arc::clone(context), registry: Arc::clone(registry) };
-    let administration = OpenApiRouter::new()
-        .routes(routes!(admin::list_queues))
-        .routes(routes!(admin::get_queue, admin::delete_queue))
-        .routes(routes!(admin::get_queue_configs, admin::alter_queue_configs))
-        .routes(routes!(admin::reset_queue_offsets))
-        .with_state(services.clone());
     let records = OpenApiRouter::new()
         .routes(routes!(receive::receive_from_queue))
         .routes(routes!(receive::acknowledge_in_queue))
@@ -52,8 +45,7 @@ pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
         .routes(routes!(schedules::get_schedule_by_id, schedules::cancel_schedule_by_id))
         .routes(routes!(schedules::get_schedule_at, schedules::cancel_schedule_at))
         .with_state(services);
-    complete_description(limit_reads(administration).merge(records), "queues")
-        .merge(complete_description(schedules, "schedules"))
+    complete_description(records, "queues").merge(complete_description(schedules, "schedules"))
 }
 
 impl Services {

@@ -1,8 +1,7 @@
-//! The routes for transactions: half messages for producers, and a view of all for operators.
+//! The routes for half messages.
 
 mod bodies;
 mod half_messages;
-mod inspect;
 
 use std::sync::Arc;
 
@@ -18,8 +17,5 @@ pub fn routes(transactions: &Arc<Transactions>) -> Routes {
         .routes(routes!(half_messages::send_half_message))
         .routes(routes!(half_messages::commit_half_message))
         .routes(routes!(half_messages::roll_back_half_message))
-        .routes(routes!(inspect::list_transactions))
-        .routes(routes!(inspect::describe_transaction))
-        .routes(routes!(inspect::abort_transaction))
         .with_state(Arc::clone(transactions))
 }

@@ -1,40 +1,17 @@
-//! Confluent's REST API v3, after `api/v3/openapi.yaml` of kafka-rest.
+//! Producing with Confluent's REST API v3, and what its administrative routes share with that.
 
-mod acls;
-mod clusters;
-mod configs;
-mod consumers;
-mod groups;
-mod partitions;
 mod produce;
-mod request;
-mod resource;
-mod topics;
+pub mod request;
+pub mod resource;
 
 use std::sync::Arc;
 
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::http::{Context, Routes};
-use utoipa_axum::routes;
 
-use super::conventions::{complete_description, limit_reads};
+use super::conventions::complete_description;
 
 pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
-    let of_cluster = Routes::new()
-        .routes(routes!(clusters::v3_list_brokers))
-        .routes(routes!(clusters::v3_get_broker))
-        .routes(routes!(topics::v3_list_topics, topics::v3_create_topic))
-        .routes(routes!(topics::v3_get_topic, topics::v3_add_partitions, topics::v3_delete_topic))
-        .routes(routes!(acls::v3_search_acls, acls::v3_create_acl, acls::v3_delete_acls))
-        .routes(routes!(acls::v3_create_acls))
-        .merge(configs::routes())
-        .merge(partitions::routes())
-        .merge(groups::routes())
-        .merge(consumers::routes())
-        .merge(produce::routes(context, registry));
-    let routes = Routes::new()
-        .routes(routes!(clusters::v3_list_clusters))
-        .routes(routes!(clusters::v3_get_cluster))
-        .nest("/v3/clusters/{cluster_id}", of_cluster);
-    complete_description(limit_reads(routes), "v3")
+    let of_cluster = produce::routes(context, registry);
+    complete_description(Routes::new().nest("/v3/clusters/{cluster_id}", of_cluster), "v3")
 }

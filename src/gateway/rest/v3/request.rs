@@ -9,42 +9,42 @@ use highwater_gateway_service::http::extract::Json;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-pub(super) type Reply = Result<Response, Failure>;
+pub type Reply = Result<Response, Failure>;
 
 /// An error with the code that this API has for it.
 #[derive(Clone, Debug)]
-pub(super) struct Failure(pub(super) ApiError);
+pub struct Failure(pub ApiError);
 
 /// Like [`Json`], but a body of the wrong shape is a bad request.
 #[derive(Debug)]
-pub(super) struct Body<T>(pub(super) T);
+pub struct Body<T>(pub T);
 
 #[derive(Debug, Deserialize)]
-pub(super) struct BrokerPath {
-    pub(super) broker_id: i32,
+pub struct BrokerPath {
+    pub broker_id: i32,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct TopicPath {
-    pub(super) topic: String,
+pub struct TopicPath {
+    pub topic: String,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct PartitionPath {
-    pub(super) topic: String,
-    pub(super) partition: i32,
+pub struct PartitionPath {
+    pub topic: String,
+    pub partition: i32,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct GroupPath {
-    pub(super) group: String,
+pub struct GroupPath {
+    pub group: String,
 }
 
-pub(super) fn mode(validate_only: Option<bool>) -> Mode {
+pub fn mode(validate_only: Option<bool>) -> Mode {
     if validate_only == Some(true) { Mode::ValidateOnly } else { Mode::Apply }
 }
 
-pub(super) fn not_found(what: impl std::fmt::Display) -> Failure {
+pub fn not_found(what: impl std::fmt::Display) -> Failure {
     Failure(ApiError::new(404, format_args!("{what} cannot be found.")))
 }
 

@@ -20,8 +20,8 @@ use crate::measured;
 
 /// The cluster in the path of a request, which must be this one, as the caller sees it.
 #[derive(Clone, Debug)]
-pub(super) struct Cluster {
-    pub(super) session: Session,
+pub struct Cluster {
+    pub session: Session,
     id: Arc<str>,
     /// The URL of the list of clusters.
     base: Arc<str>,
@@ -29,7 +29,7 @@ pub(super) struct Cluster {
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = v3::Resource)]
-pub(super) struct Resource {
+pub struct Resource {
     kind: &'static str,
     metadata: ResourceMetadata,
     cluster_id: String,
@@ -47,13 +47,13 @@ struct ResourceMetadata {
 
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = v3::Relationship)]
-pub(super) struct Relationship {
+pub struct Relationship {
     related: String,
 }
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = v3::List)]
-pub(super) struct ResourceList<T> {
+pub struct ResourceList<T> {
     kind: &'static str,
     metadata: ListMetadata,
     #[schema(value_type = Vec<T>)]
@@ -95,34 +95,29 @@ impl<S: Send + Sync> FromRequestParts<S> for Cluster {
 }
 
 impl Cluster {
-    pub(super) fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         &self.id
     }
 
     /// A link to `path`, which is relative to the cluster like all paths here.
-    pub(super) fn link(&self, path: impl Display) -> Relationship {
+    pub fn link(&self, path: impl Display) -> Relationship {
         Relationship { related: self.url(path) }
     }
 
     /// `name` is the part of the resource name after that of the cluster.
-    pub(super) fn resource(
-        &self,
-        kind: &'static str,
-        path: impl Display,
-        name: impl Display,
-    ) -> Resource {
+    pub fn resource(&self, kind: &'static str, path: impl Display, name: impl Display) -> Resource {
         let mut resource = self.unnamed_resource(kind, path);
         resource.metadata.resource_name = Some(format!("crn:///kafka={}{name}", Encoded(&self.id)));
         resource
     }
 
-    pub(super) fn unnamed_resource(&self, kind: &'static str, path: impl Display) -> Resource {
+    pub fn unnamed_resource(&self, kind: &'static str, path: impl Display) -> Resource {
         let metadata = ResourceMetadata { url: self.url(path), resource_name: None };
         Resource { kind, metadata, cluster_id: self.id.to_string() }
     }
 
     /// Responds with one entry for each item.
-    pub(super) async fn list<I: Send + 'static, T: Serialize + 'static>(
+    pub async fn list<I: Send + 'static, T: Serialize + 'static>(
         &self,
         kind: &'static str,
         path: &str,
@@ -133,7 +128,7 @@ impl Cluster {
     }
 
     /// Responds with any number of entries for each item.
-    pub(super) async fn flat_list<I: Send + 'static, T: Serialize + 'static>(
+    pub async fn flat_list<I: Send + 'static, T: Serialize + 'static>(
         &self,
         kind: &'static str,
         path: &str,
@@ -150,7 +145,7 @@ impl Cluster {
     }
 
     /// Responds with the list of all clusters, which is this one.
-    pub(super) fn list_self<T: Serialize + 'static>(&self, entry: fn(&Self) -> T) -> Response {
+    pub fn list_self<T: Serialize + 'static>(&self, entry: fn(&Self) -> T) -> Response {
         let cluster = self.clone();
         let data = Rows { count: 1, build: Box::new(move |_| vec![entry(&cluster)]) };
         let metadata = ListMetadata { url: self.base.to_string(), next: None };
@@ -164,13 +159,13 @@ impl Cluster {
 
 impl Resource {
     /// The `Location` header of a response that created this resource.
-    pub(super) fn location(&self) -> Option<[(header::HeaderName, HeaderValue); 1]> {
+    pub fn location(&self) -> Option<[(header::HeaderName, HeaderValue); 1]> {
         Some([(header::LOCATION, HeaderValue::from_str(&self.metadata.url).ok()?)])
     }
 }
 
 /// Responds with one resource.
-pub(super) fn one(data: &impl Serialize) -> Response {
+pub fn one(data: &impl Serialize) -> Response {
     reply::json(reply::JSON, data)
 }
 

@@ -1,24 +1,38 @@
-//! The administrative routes under `/api/v1`, which cover what Confluent's API lacks.
+//! The administrative REST routes: Confluent's API v3, and under `/api/v1` what that lacks.
+//!
+//! Release builds do not optimize this crate, so a route for records belongs in `gateway/rest`.
+
+#![deny(unsafe_code)]
 
 mod acls;
 mod client_metrics;
 mod connections;
-pub(super) mod groups;
+mod groups;
 mod history;
 mod overview;
+mod queues;
 mod quotas;
 mod topics;
+mod transactions;
 mod users;
+mod v3;
 
 use std::sync::Arc;
 
+use highwater_gateway_rest::conventions::{complete_description, limit_reads};
 use highwater_gateway_service::http::{Context, Routes};
+use highwater_gateway_service::transactions::Transactions;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::conventions::{complete_description, limit_reads};
+pub fn routes(context: &Arc<Context>, transactions: &Arc<Transactions>) -> Routes {
+    v3::routes()
+        .merge(broker_routes(context))
+        .merge(queue_routes(context))
+        .merge(transaction_routes(transactions))
+}
 
-pub fn routes(context: &Arc<Context>) -> Routes {
+fn broker_routes(context: &Arc<Context>) -> Routes {
     // These wait for other brokers, so they do not share their turns with the rest.
     let activity = OpenApiRouter::new()
         .routes(routes!(history::get_history))
@@ -44,4 +58,22 @@ pub fn routes(context: &Arc<Context>) -> Routes {
     let overview = OpenApiRouter::new().routes(routes!(overview::get_overview)).with_state(started);
     let all = limit_reads(resources).merge(limit_reads(activity)).merge(overview);
     complete_description(all, "admin")
+}
+
+fn queue_routes(context: &Arc<Context>) -> Routes {
+    let queues = OpenApiRouter::new()
+        .routes(routes!(queues::list_queues))
+        .routes(routes!(queues::get_queue, queues::delete_queue))
+        .routes(routes!(queues::get_queue_configs, queues::alter_queue_configs))
+        .routes(routes!(queues::reset_queue_offsets))
+        .with_state(Arc::clone(context));
+    complete_description(limit_reads(queues), "queues")
+}
+
+fn transaction_routes(transactions: &Arc<Transactions>) -> Routes {
+    OpenApiRouter::new()
+        .routes(routes!(transactions::list_transactions))
+        .routes(routes!(transactions::describe_transaction))
+        .routes(routes!(transactions::abort_transaction))
+        .with_state(Arc::clone(transactions))
 }

@@ -1,6 +1,7 @@
 //! Lists, describes, configures, resets and deletes queues.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
@@ -11,11 +12,13 @@ use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
 use highwater_config::share::is_share_config;
 use highwater_config::{DescribedConfig, Source};
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
 use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::error::ApiError;
+use highwater_gateway_service::http::Context;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
 use highwater_gateway_service::queue::{change, check_group_id};
@@ -23,11 +26,7 @@ use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Services;
-use crate::admin::groups::{
-    GroupResetRequest, GroupResetResponse, Listed, PartitionsQuery, cut_members,
-};
-use crate::measured;
+use super::groups::{GroupResetRequest, GroupResetResponse, Listed, PartitionsQuery, cut_members};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -205,11 +204,11 @@ pub(super) async fn get_queue(
     responses((status = 204, description = "It is deleted")))]
 pub(super) async fn delete_queue(
     Extension(session): Extension<Session>,
-    State(services): State<Services>,
+    State(context): State<Arc<Context>>,
     Path(group): Path<String>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, ApiError> {
-    change::delete(&session, &services.context.receivers, &group, query.topic.as_deref()).await?;
+    change::delete(&session, &context.receivers, &group, query.topic.as_deref()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -250,13 +249,13 @@ pub(super) async fn alter_queue_configs(
     responses((status = 200, description = "The new offsets", body = GroupResetResponse)))]
 pub(super) async fn reset_queue_offsets(
     Extension(session): Extension<Session>,
-    State(services): State<Services>,
+    State(context): State<Arc<Context>>,
     Path(group): Path<String>,
     Query(truncation): Query<Truncation>,
     Json(request): Json<GroupResetRequest>,
 ) -> Result<Response, ApiError> {
     let (scopes, target, mode) = request.into_parts()?;
-    let receivers = &services.context.receivers;
+    let receivers = &context.receivers;
     let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
     measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
 }

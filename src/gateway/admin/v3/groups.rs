@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use highwater_gateway_rest::v3::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
+use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use highwater_gateway_service::admin::acls::constant_name;
 use highwater_gateway_service::admin::groups::{
     self, GroupDescription, GroupMember, UNKNOWN_GROUP,
@@ -17,8 +19,6 @@ use utoipa::ToSchema;
 use utoipa_axum::routes;
 
 use super::partitions;
-use super::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
-use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 
 pub(super) fn routes() -> Routes {
     Routes::new()

@@ -4,14 +4,13 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::{self, AclBinding, AclSelector};
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-
-use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

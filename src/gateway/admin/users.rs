@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::users::{self, User};
 use highwater_gateway_service::error::ApiError;
@@ -13,8 +14,6 @@ use highwater_security::Secret;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
-
-use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct UserList {

@@ -5,14 +5,13 @@ use axum::response::Response;
 use highwater_broker::activity::{ClientName, ConnectionStats};
 use highwater_broker::off_thread;
 use highwater_broker::session::{Reported, Session};
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
 use highwater_types::BrokerId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-
-use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use highwater_broker::topics::Mode;
+use highwater_gateway_rest::v3::request::{Body, Failure, Reply, TopicPath, mode};
+use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
 use highwater_gateway_service::http::extract::{Path, Query};
@@ -14,8 +16,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::configs::ConfigValue;
-use super::request::{Body, Failure, Reply, TopicPath, mode};
-use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 
 #[derive(Debug, Serialize, ToSchema)]
 struct TopicData {

@@ -7,14 +7,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::quotas::{self, EntityQuotas};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Query};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct QuotaList {

@@ -4,6 +4,9 @@
 use axum::http::StatusCode;
 use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source, table};
+use highwater_gateway_rest::conventions::operations;
+use highwater_gateway_rest::v3::request::{Body, Failure, Reply, mode, not_found};
+use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList, one};
 use highwater_gateway_service::admin::cluster;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner, source_name};
 use highwater_gateway_service::admin::topics::TopicSummary;
@@ -16,10 +19,6 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 use utoipa::ToSchema;
 use utoipa_axum::routes;
-
-use super::request::{Body, Failure, Reply, mode, not_found};
-use super::resource::{Cluster, Resource, ResourceList, one};
-use crate::conventions::operations;
 
 pub(super) fn routes() -> Routes {
     let mut all = Routes::new()

@@ -1,14 +1,13 @@
 //! The cluster and its brokers.
 
 use axum::response::Response;
+use highwater_gateway_rest::v3::request::{BrokerPath, Failure, Reply};
+use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use highwater_gateway_service::admin::cluster::{self, BrokerNode};
 use highwater_gateway_service::admin::configs::unknown_broker;
 use highwater_gateway_service::http::extract::Path;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use super::request::{BrokerPath, Failure, Reply};
-use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 
 #[derive(Debug, Serialize, ToSchema)]
 struct ClusterData {

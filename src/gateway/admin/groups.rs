@@ -8,6 +8,7 @@ use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
@@ -20,8 +21,6 @@ use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-
-use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -45,7 +44,7 @@ enum GroupOrder {
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct PartitionsQuery {
+pub(super) struct PartitionsQuery {
     /// The order of the partitions; `name`, which is `TOPIC-PARTITION`, by default.
     #[param(inline)]
     sort: Option<PartitionOrder>,
@@ -53,12 +52,12 @@ pub(crate) struct PartitionsQuery {
     /// `partitions` lists only the members that the listed partitions name. By default the page
     /// applies to the partitions, and all members are listed.
     #[param(inline)]
-    pub(crate) list: Option<Listed>,
+    pub(super) list: Option<Listed>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Listed {
+pub(super) enum Listed {
     Members,
     Partitions,
 }
@@ -109,7 +108,7 @@ struct GroupDetails {
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct GroupResetRequest {
+pub(super) struct GroupResetRequest {
     #[schema(inline)]
     to: ResetKind,
     /// The offset, the shift, or the time in milliseconds.
@@ -137,7 +136,7 @@ enum ResetKind {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct GroupResetResponse {
+pub(super) struct GroupResetResponse {
     dry_run: bool,
     partitions: Vec<OffsetReset>,
     /// The number of further partitions, which `truncate` has left out of the response.
@@ -273,7 +272,7 @@ pub(super) async fn reset_group_offsets(
 }
 
 impl GroupResetResponse {
-    pub(crate) fn new(
+    pub(super) fn new(
         mode: Mode,
         mut partitions: Vec<OffsetReset>,
         truncation: Truncation,
@@ -286,7 +285,7 @@ impl GroupResetResponse {
 impl PartitionsQuery {
     /// Returns the number of matching partitions, and the page of them. `describe` gives the topic,
     /// the partition and the lag of a row.
-    pub(crate) fn cut<T>(
+    pub(super) fn cut<T>(
         &self,
         page: Page,
         mut rows: Vec<T>,
@@ -308,7 +307,7 @@ impl PartitionsQuery {
 
 /// Keeps the page of `members`, and returns the number of matching ones. `describe` gives the
 /// client id, the member id and the host.
-pub(crate) fn cut_members<T>(
+pub(super) fn cut_members<T>(
     page: Page,
     members: &mut Vec<T>,
     describe: fn(&T) -> [&String; 3],
@@ -323,7 +322,7 @@ pub(crate) fn cut_members<T>(
 }
 
 impl GroupResetRequest {
-    pub(crate) fn into_parts(self) -> Result<(Vec<TopicScope>, ResetTarget, Mode), ApiError> {
+    pub(super) fn into_parts(self) -> Result<(Vec<TopicScope>, ResetTarget, Mode), ApiError> {
         let Self { to, value, topics, partitions, dry_run } = self;
         let mode = if dry_run { Mode::ValidateOnly } else { Mode::Apply };
         let target = match (to, value, partitions) {

@@ -6,13 +6,12 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_broker::telemetry::{ClientMetrics, Labels, Series, SeriesKind};
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::blocking;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Path;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct TelemetryOverview {

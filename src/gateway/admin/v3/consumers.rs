@@ -1,5 +1,7 @@
 //! The members of a consumer group, and their assignments.
 
+use highwater_gateway_rest::v3::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
+use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use highwater_gateway_service::admin::groups::{AssignedPartition, GroupMember, describe};
 use highwater_gateway_service::http::Routes;
 use highwater_gateway_service::http::extract::Path;
@@ -8,8 +10,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::routes;
 
-use super::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
-use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use super::{groups, partitions};
 
 pub(super) fn routes() -> Routes {

@@ -6,6 +6,7 @@ use highwater_broker::session::{DescribableLogs, MetadataView, SCHEMAS_TOPIC, Se
 use highwater_broker::topics::is_internal;
 use highwater_config::share::accepts_dead_letters;
 use highwater_config::{Delivery, DescribedConfig, Overrides};
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
@@ -17,8 +18,6 @@ use highwater_security::acl::Resource;
 use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-
-use crate::measured;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -3,16 +3,15 @@
 use axum::extract::RawQuery;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use highwater_gateway_rest::measured;
+use highwater_gateway_rest::v3::request::{Body, Failure, Reply};
+use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList};
 use highwater_gateway_service::admin::acls::{self, AclBinding, AclSelector};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
 use highwater_gateway_service::http::links::Encoded;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use super::request::{Body, Failure, Reply};
-use super::resource::{Cluster, Resource, ResourceList};
-use crate::measured;
 
 #[derive(Debug, Serialize, ToSchema)]
 struct AclData {

@@ -11,6 +11,7 @@ use axum::response::Response;
 use highwater_broker::activity::{Busiest, Load, SAMPLE_INTERVAL, Sample, Traffic};
 use highwater_broker::off_thread;
 use highwater_broker::session::{Reported, Session};
+use highwater_gateway_rest::measured;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Context;
 use highwater_gateway_service::http::extract::Query;
@@ -21,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::connections::{ClientIdentity, broker_ids};
-use crate::measured;
 
 /// How many topics, and how many clients, a response has for each measure.
 const BUSIEST_PER_MEASURE: usize = 10;
