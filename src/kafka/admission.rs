@@ -20,7 +20,7 @@ use super::api_table::{Api, Body, Route};
 use super::guard::{self, Field, Footprint, Weights};
 use super::handler::{Disconnect, Outcome, Response};
 use super::request::RequestContext;
-use super::responses::offload;
+use super::responses::blocking;
 
 /// A request up to this size takes no permit. The connection limits the total of such requests.
 const UNCOUNTED_BYTES_MAX: usize = 32 * 1024;
@@ -95,7 +95,7 @@ fn start_off_thread(route: Route, request: RequestContext, pool: Arc<ByteBudget>
                 let waiting_bytes = waiting_bytes(route.api, &footprint);
                 let handle =
                     move || hold_permit(permit, waiting_bytes, call(route, request, &footprint));
-                offload::handle(handle).await
+                blocking::handle(handle).await
             }
             Err(disconnect) => Outcome::Close(disconnect),
         }

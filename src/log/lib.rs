@@ -70,7 +70,7 @@ pub use read::view::{
 };
 pub use recovery::damage::{DamageRules, Evidence};
 pub use recovery::journal::{DirectoryHistory, StoredJournal};
-pub use recovery::loss_mark::is_loss_mark;
+pub use recovery::lost_segments::is_loss_mark;
 pub use recovery::open::{LogStartCheckpoint, OpenLog, StartMode};
 pub use recovery::partition_directory::{
     create_empty_segment, is_log_of, remove_log_files, segment_bases, sync_new_log, topic_id_in,

@@ -9,7 +9,7 @@ use highwater_env::{Env, restrict_directory};
 use tempfile::TempDir;
 
 use super::TestBroker;
-use super::cluster::{Launch, TestCluster, listeners};
+use super::cluster::{Launch, TestCluster, launch};
 use super::fixture;
 use super::security::{Security, SecurityFiles};
 
@@ -196,7 +196,7 @@ impl TestBrokerBuilder {
         count: u16,
     ) -> Result<Vec<Vec<Listener>>, BrokerError> {
         if self.advertised.is_empty() {
-            return listeners::consecutive(&first.listeners, count);
+            return launch::consecutive(&first.listeners, count);
         }
         if let Some(key) = LISTENER_SETTINGS.into_iter().find(|key| self.is_set(key)) {
             let reason = "it cannot be set if each broker has advertised listeners of its own";
@@ -208,7 +208,7 @@ impl TestBrokerBuilder {
             Ok(builder.settings(Some(count))?.listeners)
         };
         let each: Result<_, BrokerError> = self.advertised.iter().map(of_broker).collect();
-        listeners::on_one_host(each?)
+        launch::on_one_host(each?)
     }
 
     fn defaults(&self, brokers: Option<u16>) -> Result<Vec<(&str, &str)>, BrokerError> {
@@ -243,7 +243,7 @@ impl TestBrokerBuilder {
         defaults.extend(first_user.map(|(name, _)| ("super.users", format!("User:{name}"))));
         if let Some(first) = self.advertised.first() {
             defaults.extend(LISTENER_SETTINGS.map(|key| (key, first.clone())));
-            let map = listeners::protocol_map(&self.advertised, self.protocol());
+            let map = launch::protocol_map(&self.advertised, self.protocol());
             defaults.push(("listener.security.protocol.map", map));
         }
         let defaults = defaults.into_iter().map(|(key, value)| (key.to_owned(), value));

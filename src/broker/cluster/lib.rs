@@ -32,7 +32,7 @@ use self::outgoing::Outgoing;
 pub use self::summary::write_logs;
 use self::wal::StopOnDrop;
 pub use self::wal::Wal;
-use self::worker::{Worker, stand_in};
+use self::worker::{Worker, failover};
 
 /// This broker as a member of its cluster. Dropping it ends the incarnation.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Member {
         background.start_tiering()?;
         outgoing::add_routes(&mut routes, outgoing);
         balancing::add_routes(&mut routes, self);
-        stand_in::add_routes(&mut routes, wal);
+        failover::add_routes(&mut routes, wal);
         context.router.start(routes)?;
         balancing::start(self);
         Ok(())

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_broker_partitions::partition::{Partition, SyncWaiter};
-use highwater_broker_partitions::registry::recovered_transactions::marker_for;
+use highwater_broker_partitions::registry::transactions::marker_for;
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::reading::{read_batches, whole_batches};

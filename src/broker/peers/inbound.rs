@@ -12,9 +12,10 @@ use tokio::io::AsyncRead;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::connection::{self, Connection, HANDSHAKE_TIMEOUT, REQUESTS_MAX, within};
 use super::error::PeerError;
-use super::frame::{Frame, FrameError, Header, Kind};
+use super::frame::{
+    self, Connection, Frame, FrameError, HANDSHAKE_TIMEOUT, Header, Kind, REQUESTS_MAX, within,
+};
 use super::network::Network;
 use super::peer::Peer;
 use super::stream::PeerStream;
@@ -76,11 +77,11 @@ pub(super) async fn serve_own(network: Arc<Network>, peer: Arc<Peer>, connection
 }
 
 async fn serve(network: &Arc<Network>, peer: &Peer, mut connection: Connection) -> io::Result<()> {
-    let hello = connection::read_header(network.clock(), &mut connection).await?;
+    let hello = frame::read_header(network.clock(), &mut connection).await?;
     match hello.kind {
         Kind::OpenLink => {
             let Some(closed) = peer.replace_link(hello.id) else { return Ok(()) };
-            connection::write_header(&mut connection, Header::new(Kind::Accepted, 0)).await?;
+            frame::write_header(&mut connection, Header::new(Kind::Accepted, 0)).await?;
             serve_link(network, peer, connection, closed).await
         }
         Kind::OpenStream => serve_stream(network, peer, connection).await,
@@ -97,11 +98,11 @@ async fn serve_stream(
     let acceptor = network.acceptor().ok_or(PeerError::Unsupported);
     match acceptor.and_then(|acceptor| Ok((acceptor, network.admit_stream()?))) {
         Ok((acceptor, memory)) => {
-            connection::write_header(&mut connection, Header::new(Kind::Accepted, 0)).await?;
+            frame::write_header(&mut connection, Header::new(Kind::Accepted, 0)).await?;
             acceptor(peer.id, PeerStream::new(connection, &peer.gone, memory));
             Ok(())
         }
-        Err(error) => connection::write_header(&mut connection, Header::failure(0, error)).await,
+        Err(error) => frame::write_header(&mut connection, Header::failure(0, error)).await,
     }
 }
 
@@ -135,7 +136,7 @@ async fn serve_link(
             () = closed.requested() => Ok(()),
             () = peer.gone.requested() => Ok(()),
             ended = read_requests(network, reader, requests, responses) => ended,
-            ended = connection::write_frames(network.clock(), writer, &mut unsent) => ended,
+            ended = frame::write_frames(network.clock(), writer, &mut unsent) => ended,
         };
         closed.request();
         ended
@@ -153,7 +154,7 @@ async fn read_requests(
     let clock = network.clock();
     let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
-        let header = connection::read_header(clock, &mut reader).await?;
+        let header = frame::read_header(clock, &mut reader).await?;
         if header.kind != Kind::Request {
             return Err(FrameError::Unexpected(header.kind).into());
         }
@@ -166,12 +167,12 @@ async fn read_requests(
         let memory = match network.admit(header.body_bytes).await {
             Ok(memory) => Some(memory),
             Err(error) => {
-                connection::skip_body(clock, &mut reader, &header).await?;
+                frame::skip_body(clock, &mut reader, &header).await?;
                 responder.respond(Err(error));
                 continue;
             }
         };
-        let body = connection::read_body(clock, &mut reader, &header).await?;
+        let body = frame::read_body(clock, &mut reader, &header).await?;
         // Requested here, so that the requests of a burst share one read of etcd.
         let confirmation = Box::pin(network.incarnation.confirm());
         let received =

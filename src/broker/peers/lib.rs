@@ -13,7 +13,7 @@
 //! process has died. All timeouts are on the network's clock. The tasks end with the incarnation.
 //!
 //! - `identity` binds the port, and `tls` authenticates both ends.
-//! - `frame` is the wire format, and `connection` reads and writes it.
+//! - `frame` is the wire format, and the connection that reads and writes it.
 //! - `network` follows the members, and `peer` is the state of one.
 //! - `outbound` opens connections, `inbound` serves them, and `routes` finds the handler.
 //! - `router` is the entry point, which also serves a single node.
@@ -21,7 +21,6 @@
 
 #![deny(unsafe_code)]
 
-mod connection;
 mod error;
 mod frame;
 mod identity;

@@ -12,9 +12,8 @@ use highwater_observe::{LogInterval, debug, info, warn};
 use tokio::io::AsyncRead;
 use tokio::net::TcpStream;
 
-use super::connection::{self, Connection, HANDSHAKE_TIMEOUT, within};
 use super::error::PeerError;
-use super::frame::{Frame, FrameError, Header, Kind};
+use super::frame::{self, Connection, Frame, FrameError, HANDSHAKE_TIMEOUT, Header, Kind, within};
 use super::inbound;
 use super::network::Network;
 use super::peer::{Peer, Unsent};
@@ -130,7 +129,7 @@ impl Link<'_> {
     async fn exchange(&self, connection: Connection, unsent: &mut Unsent) -> io::Result<()> {
         let (reader, writer) = tokio::io::split(connection);
         tokio::select! {
-            ended = connection::write_frames(self.network.clock(), writer, unsent) => ended,
+            ended = frame::write_frames(self.network.clock(), writer, unsent) => ended,
             ended = self.read_responses(reader) => ended,
         }
     }
@@ -138,11 +137,11 @@ impl Link<'_> {
     async fn read_responses(&self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
         let clock = self.network.clock();
         loop {
-            let header = connection::read_header(clock, &mut reader).await?;
+            let header = frame::read_header(clock, &mut reader).await?;
             let outcome = match header.kind {
                 Kind::Response => {
                     let memory = Some(self.network.charge(header.body_bytes));
-                    let body = connection::read_body(clock, &mut reader, &header).await?;
+                    let body = frame::read_body(clock, &mut reader, &header).await?;
                     Ok(Frame { header, body, memory })
                 }
                 Kind::Failure => Err(PeerError::from_code(header.key)),
@@ -193,8 +192,8 @@ async fn greet(
     connection: &mut Connection,
     hello: Header,
 ) -> io::Result<Result<(), PeerError>> {
-    connection::write_header(connection, hello).await?;
-    let verdict = connection::read_header(network.clock(), connection).await?;
+    frame::write_header(connection, hello).await?;
+    let verdict = frame::read_header(network.clock(), connection).await?;
     match verdict.kind {
         Kind::Accepted => Ok(Ok(())),
         Kind::Failure => Ok(Err(PeerError::from_code(verdict.key))),

@@ -10,9 +10,8 @@ use highwater_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::connection::REQUESTS_MAX;
 use super::error::PeerError;
-use super::frame::{BODY_BYTES_MAX, Frame};
+use super::frame::{BODY_BYTES_MAX, Frame, REQUESTS_MAX};
 use super::identity::Advertisement;
 
 /// The bytes of requests that may wait to be written to one peer.

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use highwater_env::{BoxFuture, BytePermit, Shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connection::Connection;
+use super::frame::Connection;
 
 /// An authenticated and encrypted byte stream. It has no timeout of its own, but stops waiting when
 /// either broker leaves the cluster. Writes must be flushed.

@@ -25,7 +25,7 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::connection::Connection;
+use super::frame::Connection;
 
 /// The certificate of one incarnation, in both roles.
 pub(super) struct Tls {

@@ -5,10 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker_partitions::delivery_context::DeliveryContext;
-use highwater_broker_partitions::partition::{FiringToken, TopicPolicy};
+use highwater_broker_partitions::partition::{FiringToken, Partition, SyncWaiter, TopicPolicy};
+use highwater_broker_partitions::record_spans::RecordSpans;
 use highwater_config::TargetCodec;
+use highwater_env::Clock;
 use highwater_log::schedule::TimerKey;
 use highwater_log::schedule::firing_log::{Intent, Target};
+use highwater_log::{Origin, ValidatedBatch};
+use highwater_records::batch::BatchHeader;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::compress::Compression;
 use highwater_types::{Offset, Timestamp};
@@ -92,5 +96,69 @@ impl Firing {
             let late_ms = now.get().saturating_sub(ready.get()).max(0);
             context.metrics.lateness.observe(Duration::from_millis(late_ms.unsigned_abs()));
         }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Appends {
+    pub(super) partition: Arc<Partition>,
+    /// The offset of each appended record.
+    offsets: Vec<Offset>,
+    failure: Option<String>,
+}
+
+impl Appends {
+    pub(super) fn to(partition: Arc<Partition>) -> Self {
+        Self { partition, offsets: Vec::new(), failure: None }
+    }
+
+    /// The first failure ends the appends. Blocks.
+    pub(super) fn append(
+        &mut self,
+        mut batches: impl Iterator<Item = io::Result<Vec<u8>>>,
+        clock: &dyn Clock,
+    ) {
+        self.partition.wait_for_descriptors();
+        let appended = batches.try_for_each(|batch| self.append_batch(batch?, clock.wall()));
+        self.failure = appended.err().map(|error| error.to_string());
+    }
+
+    /// Keeps `waiter` pending until the records are durable, whatever the durability of the topic.
+    pub(super) fn request_sync(&self, waiter: &Arc<SyncWaiter>) {
+        if let Some(last) = self.offsets.last() {
+            self.partition.queue_sync();
+            self.partition.add_sync_waiter(last.plus(1), waiter);
+        }
+    }
+
+    /// Returns the offsets of the records, if all are durable.
+    pub(super) fn result(&self) -> Result<Vec<Offset>, String> {
+        let name = self.partition.name();
+        if let Some(failure) = &self.failure {
+            return Err(format!("cannot append to {name}: {failure}"));
+        }
+        if self.offsets.last().is_some_and(|last| *last >= self.partition.synced_offset()) {
+            return Err(format!("{name} has not been synced"));
+        }
+        Ok(self.offsets.clone())
+    }
+
+    /// The batch gets LogAppendTime in any topic. Its time is later than its intent's, which lets a
+    /// backup cut both logs consistently.
+    fn append_batch(&mut self, bytes: Vec<u8>, now: Timestamp) -> io::Result<()> {
+        let header = BatchHeader::parse(&bytes).expect("the batch was just built or checked");
+        let spans = RecordSpans::start(&bytes);
+        let batch = ValidatedBatch {
+            header,
+            bytes: bytes.into(),
+            log_append_time: None,
+            origin: Origin::Coordinator,
+        };
+        let appended = self.partition.append_batch(&batch.with_log_append_time(now), now);
+        let (appended, _) = appended.map_err(io::Error::other)?;
+        spans.finish("fire", &self.partition.name(), appended.base_offset);
+        self.offsets
+            .extend((appended.base_offset.get()..appended.end_offset.get()).map(Offset::new));
+        Ok(())
     }
 }

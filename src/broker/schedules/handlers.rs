@@ -14,7 +14,7 @@ use highwater_broker_peers::router::{PartitionRef, is_plain_batch};
 use highwater_env::Step;
 use highwater_types::BrokerId;
 
-use super::appends::Appends;
+use super::firing::Appends;
 use super::in_doubt::search;
 use super::messages::{
     AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, FoundRecord,

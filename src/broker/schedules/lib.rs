@@ -6,8 +6,8 @@
 //! - `opening` opens the logs of the schedule partitions, and starts their tasks.
 //! - `task`: the loop that waits for time, appends and syncs.
 //! - `scheduler`: what the task does in between, on the blocking pool. `term` is its index.
-//! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
-//!   writes them. `in_doubt` completes an interrupted round.
+//! - `round`: the records that are fired together. `firing` is those of one target.
+//!   `in_doubt` completes an interrupted round.
 //! - `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
 //! - `unclaimed_holds` asks the schedulers whether they still need a log that none has a lease on.
 //! - `progress`: what is pending, for the gateway.
@@ -16,7 +16,6 @@
 
 #![deny(unsafe_code)]
 
-mod appends;
 mod blocked;
 mod clock;
 mod firing;

@@ -25,7 +25,6 @@ mod quorum;
 mod quotas;
 mod reassignment;
 mod remote;
-mod resources;
 mod rights;
 mod shards;
 mod telemetry;
@@ -44,12 +43,12 @@ pub use highwater_broker_partitions::log_dir::{SpaceLevel, SpaceReport};
 use highwater_broker_peers::router::Reach;
 use highwater_broker_queues::share::OwnedSessions;
 use highwater_config::BrokerSettings;
-use highwater_env::Clock;
+pub use highwater_config::schema_registry::RegistrySettings;
+use highwater_env::{ByteBudget, Clock, Pool};
+pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_security::Principal;
 use highwater_security::sasl::StoredCredential;
-
-pub use highwater_config::schema_registry::RegistrySettings;
-pub use highwater_metadata::leaders::SCHEMAS_TOPIC;
+use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::acls::{AclError, AclReader};
 pub use self::activity::Reported;
@@ -85,8 +84,8 @@ pub use self::transactions::{
     TxnPartitions, TxnRequester,
 };
 pub use self::users::ScramUsers;
-use crate::Broker;
 use crate::activity::ClientConnection;
+use crate::{Broker, ResponseMemory};
 
 /// One caller's access to the broker.
 ///
@@ -249,6 +248,34 @@ pub enum LeaderError<E> {
     NotLeader,
     Denied(Denied),
     Failed(E),
+}
+
+/// What a front end needs in order to process a request: the clock, memory and admin permits.
+impl Session {
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.broker().env.clock
+    }
+
+    /// One pool of the broker's memory budget.
+    pub fn memory_pool(&self, pool: Pool) -> Arc<ByteBudget> {
+        self.broker().budget.pool(pool)
+    }
+
+    /// The memory for large responses.
+    pub fn response_memory(&self) -> &ResponseMemory {
+        &self.broker().response_memory
+    }
+
+    /// The memory of all coordinator state, which bounds the size of any response about it.
+    pub fn coordinator_state_bytes(&self) -> usize {
+        self.broker().coordinator_memory.bytes()
+    }
+
+    /// Waits for one of the few permits to run an admin request on the blocking pool.
+    pub async fn admin_permit(&self) -> OwnedSemaphorePermit {
+        let permits = Arc::clone(&self.broker().admin_permits);
+        permits.acquire_owned().await.expect("the admin semaphore is never closed")
+    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use super::shared::{duplicates, read_errors};
 use crate::codec::fetch::{FetchHead, FetchPartition as PartitionData, FetchResponse};
 use crate::codec::{self, LeaderIdAndEpoch, TopicKey};
 use crate::request::{HandlerResult, RequestContext};
-use crate::responses::offload;
+use crate::responses::blocking;
 use crate::{ErrorCode, Outcome, Response};
 
 /// The first version with fetch sessions.
@@ -75,7 +75,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let step = responder.session.fetch(fetch, options);
         Outcome::from_step(step, move |fetched| Ok(responder.response(fetched)))
     };
-    Ok(if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() })
+    Ok(if is_large { Outcome::Serial(Box::pin(blocking::handle(read))) } else { read() })
 }
 
 fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {

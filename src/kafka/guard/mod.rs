@@ -10,17 +10,15 @@
 //!
 //! `compat/run layouts` generates the layouts from Kafka's message definitions.
 
-mod footprint;
 #[rustfmt::skip] // One field per line, with its name.
 mod generated;
 mod schema;
 mod walk;
 
-pub(super) use footprint::{Footprint, Weights};
 pub use generated::*;
 pub use schema::{Field, Kind};
 pub use walk::{ELEMENTS_MAX, check, check_response};
-pub(super) use walk::{measure, with_valid_text};
+pub(super) use walk::{Footprint, Weights, measure, with_valid_text};
 
 #[cfg(test)]
 mod tests;

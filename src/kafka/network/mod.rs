@@ -5,7 +5,6 @@
 //! frames, calls the handlers in order, polls pending responses in order and writes them. See
 //! `connection` for the details. On a secured listener, `authentication` comes first.
 
-mod address_quota;
 mod arrival_order;
 mod authentication;
 mod close_reason;

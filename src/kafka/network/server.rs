@@ -16,13 +16,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::address_quota::HeldConnections;
 use super::arrival_order::ArrivalOrder;
 use super::authentication::{Authenticator, Unauthenticated};
 use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::control::{ShutdownMode, ShutdownSignal};
-use super::creation_rate::CreationRate;
+use super::creation_rate::{CreationRate, HeldConnections};
 use super::dispatch::Dispatch;
 use super::frame::FrameError;
 use super::limits::{ConnectionLimits, ConnectionSlot};

@@ -12,7 +12,7 @@ use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::wire::{Malformed, Reader, Writer};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-use super::rewrite::malformed;
+use super::malformed;
 use crate::apis::shared::read_errors;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, Response};

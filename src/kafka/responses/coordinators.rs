@@ -7,7 +7,7 @@ use highwater_broker::{BoxFuture, CoordinatorError, ResponsePermit, off_thread};
 use highwater_coordinator::runtime::CallError;
 use kafka_protocol::protocol::Encodable;
 
-use super::{offload, oversized};
+use super::{blocking, oversized};
 use crate::handler::{Disconnect, Outcome, Pending, Response};
 use crate::{ErrorCode, codec};
 
@@ -68,7 +68,7 @@ pub(crate) fn with_memory(
             memory.map_or_else(|| Outcome::Close(oversized::out_of_memory(bytes)), start)
         }))
     };
-    if bytes > INLINE_BYTES_MAX { offload::outcome(outcome) } else { outcome }
+    if bytes > INLINE_BYTES_MAX { blocking::outcome(outcome) } else { outcome }
 }
 
 /// Like [`later`], for a response whose size is known only once the coordinator has produced it.

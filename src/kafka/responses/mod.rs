@@ -7,5 +7,4 @@ pub(super) mod blocking;
 pub(super) mod coordinators;
 pub(super) mod describe_list;
 pub(super) mod listing;
-pub(super) mod offload;
 pub(super) mod oversized;

@@ -15,7 +15,7 @@ use super::{CopyError, CopySource};
 use crate::compaction::{Throttler, mark_round, unfinished_round_end};
 use crate::divergence_mark;
 use crate::read::view::LogView;
-use crate::recovery::loss_mark;
+use crate::recovery::lost_segments;
 use crate::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 
@@ -181,8 +181,8 @@ impl FutureLog {
         let diverged = divergence_mark::parse_all(listed.iter().map(|entry| &entry.name));
         divergence_mark::write_all(files.as_ref(), directory, &diverged)
             .map_err(CopyError::from_target)?;
-        let lost = listed.iter().find_map(|entry| loss_mark::parse(&entry.name));
-        loss_mark::replace(files.as_ref(), directory, [], lost.as_ref())
+        let lost = listed.iter().find_map(|entry| lost_segments::parse(&entry.name));
+        lost_segments::replace(files.as_ref(), directory, [], lost.as_ref())
             .map_err(CopyError::from_target)
     }
 

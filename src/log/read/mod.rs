@@ -3,7 +3,7 @@
 //! - `by_offset`: fetches, from the tail cache or the segment files.
 //! - `verified`: the verification of the batches that a read takes from a file.
 //! - `batches`: whole batches with their offsets, for share fetches.
-//! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
+//! - `by_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
 //! - `previous_marker`: which of a producer's transactions is the open one.
 //! - `records`: the records in a range of offsets, for the broker to copy them.
@@ -18,7 +18,6 @@ pub(super) mod by_offset;
 pub(super) mod by_time;
 pub(super) mod entries;
 pub(super) mod previous_marker;
-pub(super) mod record_time;
 pub(super) mod records;
 pub(super) mod remote;
 pub(super) mod txn_index_check;

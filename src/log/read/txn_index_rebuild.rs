@@ -21,7 +21,7 @@ use crate::segment::access::Access;
 use crate::segment::header_scan::HeaderScan;
 use crate::segment::txn_index::blocks::Blocks;
 use crate::segment::txn_index::open_transactions::OpenTransactions;
-use crate::segment::txn_index::rebuilt::RebuiltTxnIndex;
+use crate::segment::txn_index::reader::RebuiltTxnIndex;
 use crate::segment::txn_index::state::Trust;
 
 impl LogView {

@@ -6,10 +6,16 @@
 //!
 //! This is safe as long as no file describes batches that were lost, since new batches will reuse
 //! their offsets.
+//!
+//! Recovery on a full disk: rebuilt indexes stay in memory, so that the log can still be read.
+//!
+//! The index files are deleted, so that the next startup rebuilds them instead of trusting
+//! incomplete ones.
 
 use std::io;
 use std::sync::Arc;
 
+use highwater_observe::warn;
 use highwater_records::format::offset_index::{self, OffsetIndex};
 use highwater_records::format::time_index::{self, TimeIndex};
 
@@ -89,5 +95,36 @@ impl Recovery<'_> {
         let file = found.segment.files.open_once(kind)?;
         let bytes = read_index_prefix(file.as_ref(), SMALL_INDEX_BYTES_MAX + 1)?;
         Ok(bytes.len() <= SMALL_INDEX_BYTES_MAX && valid_bytes(&bytes) == bytes.len())
+    }
+}
+
+impl Recovery<'_> {
+    /// Keeps the indexes of a fully scanned segment in memory after writing them has failed.
+    pub(crate) fn keep_in_memory(
+        &mut self,
+        rebuilt: &mut RebuiltSegment,
+        error: &io::Error,
+    ) -> io::Result<()> {
+        let segment = Arc::clone(&rebuilt.active.segment);
+        warn!(
+            directory = %self.directory.display(), base = %segment.base_offset, %error,
+            "writing the rebuilt indexes failed; serving the segment with indexes in memory"
+        );
+        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
+            self.env.files.remove_if_there(&segment.files.path(kind))?;
+        }
+        rebuilt.active.mark_indexes_deleted();
+        if !rebuilt.aborted.is_empty() {
+            segment.set_txn_index_missing(rebuilt.log_end_offset);
+        }
+        let snapshot = file_name(rebuilt.log_end_offset, FileKind::Snapshot);
+        if self.names.contains(&snapshot) {
+            // Loading deletes the snapshot if the failed write has torn it.
+            self.load_snapshot(rebuilt.log_end_offset)?;
+        } else {
+            self.env.files.remove_if_there(&self.directory.join(snapshot))?;
+        }
+        self.unsynced.files.push(Arc::clone(rebuilt.active.log()?));
+        Ok(())
     }
 }

@@ -29,8 +29,8 @@ use crate::producer_state::ProducerState;
 use crate::segment::active::{ActiveSegment, ActiveState};
 use crate::segment::index::EntryCounts;
 use crate::segment::{FileKind, Segment, file_name};
+use crate::write::directory_sync::{Unsynced, sync_or_drop_cache};
 use crate::write::interim_snapshot::InterimSnapshots;
-use crate::write::unsynced::{Unsynced, sync_or_drop_cache};
 
 /// The number of rebuilt files that may stay open for the final fsync before they are synced early.
 const UNSYNCED_FILES_MAX: usize = 16;

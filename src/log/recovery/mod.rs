@@ -10,8 +10,8 @@
 //!    the batches after it.
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
-//! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
-//! `lost_segments` tells the loss of segments from their deletion, and `loss_mark` records that of
+//! `deferred_indexes` covers the cases in which rebuilt state stays in memory.
+//! `lost_segments` tells the loss of segments from their deletion, and records that of
 //! the oldest. `index_files` finds the batches that only an index still names.
 //! `tier_manifest` adds the segments that are in the object store.
 
@@ -20,13 +20,11 @@ pub(super) mod complete_swaps;
 pub(super) mod damage;
 pub(super) mod deferred_indexes;
 pub(super) mod discover;
-pub(super) mod disk_full;
 pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
 pub(super) mod index_files;
 pub(super) mod journal;
 pub(super) mod loader;
-pub(super) mod loss_mark;
 pub(super) mod lost_segments;
 pub(super) mod open;
 pub(super) mod partition_directory;

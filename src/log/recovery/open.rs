@@ -16,7 +16,7 @@ use highwater_types::{LeaderEpoch, Offset, TopicId};
 use super::complete_swaps::complete_swaps;
 use super::damage::{Corruption, DamageRules, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
-use super::loss_mark;
+use super::lost_segments;
 use super::partition_directory::{PartitionDirectory, SyncTime};
 use super::progress::{NoProgress, RecoveryProgress};
 use super::tier_manifest;
@@ -32,9 +32,9 @@ use crate::tail::TailWriter;
 use crate::tail::pool::TailPool;
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::write::append_times::AppendBound;
+use crate::write::directory_sync::Unsynced;
 use crate::write::log::Log;
 use crate::write::remote::RemotePart;
-use crate::write::unsynced::Unsynced;
 use crate::{divergence_mark, round_mark};
 
 /// How the previous run ended.
@@ -125,7 +125,7 @@ impl OpenLog {
     fn check_start(&self, evidence: &Evidence, names: &BTreeSet<String>) -> io::Result<()> {
         let files = self.env.files.as_ref();
         let lost = self.damage_rules(evidence).lost_start(files, &self.directory, names);
-        if let Err(error) = loss_mark::replace(files, &self.directory, names, lost.as_ref()) {
+        if let Err(error) = lost_segments::replace(files, &self.directory, names, lost.as_ref()) {
             let directory = self.directory.display();
             warn!(%directory, %error, "failed to record the loss of the oldest segments; a later startup may not notice it");
         }

@@ -25,8 +25,8 @@ use super::open::OpenLog;
 use crate::error::OpenError;
 use crate::segment::{FileKind, base_offset_of, file_name};
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::write::directory_sync::sync_or_drop_cache;
 use crate::write::log::Log;
-use crate::write::unsynced::sync_or_drop_cache;
 
 /// The topic id in a directory's `partition.metadata`; `None` if that is missing or invalid.
 pub fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<TopicId>> {

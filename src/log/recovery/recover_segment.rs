@@ -20,7 +20,7 @@ use super::open::StartMode;
 use crate::segment::active::IncomingBatch;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, Segment};
-use crate::write::unsynced::sync_or_drop_cache;
+use crate::write::directory_sync::sync_or_drop_cache;
 
 /// A valid batch whose offset is too far from the segment's base offset to be indexed. Kafka's
 /// cleaner wrote such segments before 2.0 (KAFKA-6264).

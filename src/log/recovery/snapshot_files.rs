@@ -15,8 +15,8 @@ use super::open::{OpenLog, StartMode};
 use crate::producer_state::snapshots::{self, SnapshotBatches};
 use crate::producer_state::{ProducerMemory, ProducerState};
 use crate::segment::{FileKind, base_offset_of, file_name};
+use crate::write::directory_sync::Unsynced;
 use crate::write::interim_snapshot::InterimSnapshots;
-use crate::write::unsynced::Unsynced;
 
 /// The snapshot files of one partition during recovery.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use highwater_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 
 use super::access::Access;
-use super::checked_range::CheckedRanges;
+use super::checked_scan::CheckedRanges;
 use super::findings::is_damage;
 use super::header_scan::HeaderScan;
 use super::index::read_time_entry;

@@ -4,8 +4,7 @@
 //! - `remote`: the files of a segment in the object store.
 //! - `active`: the appender's state for the active segment.
 //! - `index`, `index_file`, `append_only_vec`: the offset and time indexes, on disk and in memory.
-//! - `index_check`, `index_rebuild`, `checked_range`: lazy verification and rebuild of those
-//!   indexes.
+//! - `index_check`, `index_rebuild`: lazy verification and rebuild of those indexes.
 //! - `txn_index`: the transaction index.
 //! - `header_scan`, `checked_scan`, `batch_reader`, `access`: scans of the `.log` file.
 
@@ -13,7 +12,6 @@ pub(super) mod access;
 pub(super) mod active;
 pub(super) mod append_only_vec;
 pub(super) mod batch_reader;
-mod checked_range;
 pub(super) mod checked_scan;
 mod files;
 pub(super) mod findings;
@@ -37,7 +35,7 @@ use highwater_records::format::{offset_index, time_index};
 use highwater_types::{Offset, Timestamp};
 
 use self::access::Access;
-use self::checked_range::CheckedRanges;
+use self::checked_scan::CheckedRanges;
 pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_offset_of, file_name};
 use self::header_scan::{HeaderScan, LocatedBatch};
 use self::index::{EntryCounts, SegmentIndex};

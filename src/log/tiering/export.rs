@@ -15,8 +15,8 @@ use crate::producer_state::snapshots::SnapshotBatches;
 use crate::read::view::LogView;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, file_name};
+use crate::write::directory_sync::Unsynced;
 use crate::write::log::{Log, SyncWork};
-use crate::write::unsynced::Unsynced;
 
 /// A section of batches ends with the first batch that brings it to this size.
 const SECTION_BYTES: usize = 256 << 10;

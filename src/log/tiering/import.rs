@@ -26,10 +26,10 @@ use crate::producer_state::unreplicated::UnreplicatedTxns;
 use crate::recovery::loader::LoadedLog;
 use crate::recovery::open::{OpenLog, empty_segment};
 use crate::segment::{FileKind, file_name};
+use crate::write::directory_sync::Unsynced;
 use crate::write::interim_snapshot::InterimSnapshots;
 use crate::write::log::Log;
 use crate::write::remote::RemotePart;
-use crate::write::unsynced::Unsynced;
 
 /// Logs that are being built below one directory, under the ids of their topics.
 pub struct LogImports<'a> {

@@ -7,7 +7,6 @@
 
 mod contents;
 mod defect;
-mod estimate;
 mod holes;
 mod later;
 mod manifest;

@@ -17,10 +17,10 @@ use highwater_types::{
 };
 
 use super::append_times::AppendBound;
+use super::directory_sync::{Unsynced, sync_or_drop_cache};
 use super::interim_snapshot::InterimSnapshots;
 use super::remote::RemotePart;
 use super::retention::PendingDeletion;
-use super::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::error::AppendError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::memory::{Eviction, IdleCensus};

@@ -9,7 +9,7 @@
 //! - `index_rewrite`: persisting the indexes that readers have rebuilt.
 //! - `disk_full`: rolling a segment without disk space, so that retention can free some.
 //! - `lost_snapshot`: rebuilding a producer snapshot that retention relies on.
-//! - `directory_sync`, `unsynced`: fsync of directories, and the files that still need an fsync.
+//! - `directory_sync`: fsync of directories, and the files that still need an fsync.
 
 pub(super) mod append;
 pub(super) mod append_times;
@@ -24,4 +24,3 @@ mod lost_snapshot;
 pub(super) mod remote;
 pub(super) mod retention;
 mod stored;
-pub(super) mod unsynced;

@@ -1,6 +1,6 @@
 //! Loads `__cluster_metadata-0`: the latest snapshot, then the log after it.
 //!
-//! Nothing is changed on disk. A torn last append is treated as never written (see `torn_tail`).
+//! Nothing is changed on disk. A torn last append is treated as never written (see `walk`).
 //! Any other corruption makes the directory unusable until it is repaired, because acknowledged
 //! changes would be lost.
 
@@ -17,8 +17,10 @@ use highwater_storage::{CleanShutdown, boot_mark};
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::file_names::{FileKind, SnapshotId, segment};
-use super::torn_tail::{self, InvalidTail};
-use super::walk::{Verdict, WalkError, walk};
+use super::walk::{
+    InvalidTail, Verdict, WalkError, follows_clean_shutdown, is_last_append, lacks_clean_shutdown,
+    walk,
+};
 use super::{quorum_state, snapshot, synced_offset};
 use crate::apply::Replay;
 use crate::image::{Image, QuorumState};
@@ -199,11 +201,10 @@ fn check_clean_shutdown(
     tail: Option<&InvalidTail>,
     marker: CleanShutdown,
 ) -> Result<(), LoadError> {
-    if let Some(tail) = tail.filter(|tail| !torn_tail::follows_clean_shutdown(tail, image, marker))
-    {
+    if let Some(tail) = tail.filter(|tail| !follows_clean_shutdown(tail, image, marker)) {
         return Err(damaged(tail, "the node was shut down cleanly"));
     }
-    if torn_tail::lacks_clean_shutdown(image, marker) {
+    if lacks_clean_shutdown(image, marker) {
         let reason = format!(
             "the log ends at offset {}, before the records of the clean shutdown; {REMEDY}",
             image.end_offset
@@ -357,7 +358,7 @@ impl LogReader {
             let rest = walked.valid_bytes..walked.file_bytes;
             let bad = examine(file.as_ref(), rest, self.next_offset).map_err(io)?;
             let tail = InvalidTail { path: path.to_owned(), bad, damage };
-            if !torn_tail::is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
+            if !is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
                 return Err(damaged(&tail, "valid batches follow"));
             }
             self.tail = Some(tail);

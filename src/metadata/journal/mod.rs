@@ -14,14 +14,12 @@
 
 mod batches;
 mod file_names;
-mod import;
 mod load;
 pub mod quorum_state;
 pub mod rewind;
 pub mod salvage;
 mod snapshot;
 mod synced_offset;
-mod torn_tail;
 mod walk;
 
 use std::io;
@@ -41,12 +39,10 @@ use self::load::LogFiles;
 use super::image::Image;
 pub use super::records::{ControlRecord, Voter};
 pub use batches::BatchWriter;
-pub use import::import;
 pub use load::load_for_startup;
 pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub(crate) use snapshot::encode as encode_snapshot;
-pub use snapshot::replay as replay_snapshot;
-pub use snapshot::replay_batches;
+pub use snapshot::{import, replay as replay_snapshot, replay_batches};
 
 /// Topic id of the metadata log.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);

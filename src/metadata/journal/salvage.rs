@@ -17,8 +17,7 @@ use highwater_types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicName};
 
 use super::file_names::{SnapshotId, segment};
 use super::load::{LoadError, LogFiles, clean_shutdown, load_snapshot};
-use super::torn_tail::lacks_clean_shutdown;
-use super::walk::{Verdict, WalkError, walk_from};
+use super::walk::{Verdict, WalkError, lacks_clean_shutdown, walk_from};
 use super::{
     batches, create_segment, delete_below_snapshot, snapshot, synced_offset, write_snapshot_file,
 };

@@ -4,15 +4,21 @@
 //! with the header (and the version and voters of a dynamic quorum), data batches, and a control
 //! batch with the footer. A file without a footer is incomplete. See Kafka's
 //! `RecordsSnapshotWriter` and `MetadataImage.write`.
+//!
+//! Writes a metadata log that consists of one snapshot. Nothing is synced.
 
+use std::io;
 use std::ops::Range;
+use std::path::Path;
 
+use highwater_env::FileSystem;
 use highwater_records::scan::{ScanEnd, StoredBatch, scan};
 use highwater_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId,
 };
 
 use super::batches::{self, BatchWriter};
+use super::{SnapshotId, create_segment, write_snapshot_file};
 use crate::apply::Replay;
 use crate::image::{Image, PartitionState};
 use crate::records::{
@@ -201,4 +207,15 @@ impl PartitionState {
             last_known_elr: some(&self.last_known_elr),
         }
     }
+}
+
+/// Blocks.
+pub fn import(
+    files: &dyn FileSystem,
+    directory: &Path,
+    id: SnapshotId,
+    snapshot: &[u8],
+) -> io::Result<()> {
+    create_segment(files, directory, id.end)?;
+    write_snapshot_file(files, directory, id, snapshot)
 }

@@ -3,7 +3,6 @@
 //! `model` and `filter` describe ACLs, `index` holds them for lookup, and `policy` decides. All of
 //! these are pure. `authorizer` combines them with the current ACLs and the audit log.
 
-mod audit;
 mod authorizer;
 mod filter;
 mod host;
@@ -14,8 +13,7 @@ mod prefix_tree;
 #[cfg(test)]
 mod tests;
 
-pub use self::audit::Denial;
-pub use self::authorizer::Authorizer;
+pub use self::authorizer::{Authorizer, Denial};
 pub use self::filter::{ANY, AclFilter, MATCH};
 pub use self::index::{AclIndex, StoredAcl};
 pub use self::model::{

@@ -2,12 +2,12 @@
 //! be limited, for whom, and which quota applies to a client. `broker::quotas` enforces them.
 
 mod entity;
-mod filter;
 mod key;
 mod table;
 
-pub use self::entity::{Entity, EntityType, InvalidEntity, Name};
-pub use self::filter::{Filter, FilterComponent, InvalidFilter, MATCH_ANY};
+pub use self::entity::{
+    Entity, EntityType, Filter, FilterComponent, InvalidEntity, InvalidFilter, MATCH_ANY, Name,
+};
 pub use self::key::{InvalidQuota, QuotaKey};
 pub use self::table::{Match, QuotaTable};
 

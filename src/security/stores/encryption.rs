@@ -13,7 +13,7 @@ use ring::pbkdf2;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use super::error::StoreError;
+use super::StoreError;
 use crate::Secret;
 use crate::der::{self, Reader};
 

@@ -6,10 +6,10 @@ use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 
-use super::contents::{KeyEncoding, KeyEntry, Passwords};
+use super::StoreError;
 use super::encryption;
-use super::error::StoreError;
 use super::pss_key::{self, RSASSA_PSS};
+use super::{KeyEncoding, KeyEntry, Passwords};
 use crate::Secret;
 use crate::der::{self, Malformed, Reader};
 use crate::x509::Certificate;

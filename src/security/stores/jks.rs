@@ -13,9 +13,9 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use rustls::pki_types::CertificateDer;
 use subtle::ConstantTimeEq;
 
-use super::contents::{Contents, KeyEncoding, KeyEntry};
+use super::StoreError;
 use super::encryption::hash;
-use super::error::StoreError;
+use super::{Contents, KeyEncoding, KeyEntry};
 use crate::Secret;
 
 const PRIVATE_KEY: u32 = 1;

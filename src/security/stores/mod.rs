@@ -3,10 +3,10 @@
 //! The format is recognized by content, since Java opens JKS and PKCS#12 files under either type.
 //! Loading has two steps, so that a caller can notice changed files cheaply: [`StoreSources::read`]
 //! reads the files, and its methods decrypt and parse them. Both block.
+//!
+//! Why a store cannot be used. No message quotes the store, except for an algorithm's identifier.
 
-mod contents;
 mod encryption;
-mod error;
 mod identity;
 mod jks;
 mod pem;
@@ -23,10 +23,9 @@ use highwater_env as env;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 
-use self::contents::{Contents, Passwords};
-use self::error::StoreError;
 pub use self::system::{NO_SYSTEM_AUTHORITIES, system_authorities};
 use super::{InvalidSetting, Lookup, Secret, der};
+use crate::der::Malformed;
 
 /// The size limit of a store. A bundle of all public authorities has about 220 KiB.
 const STORE_BYTES_MAX: u64 = 4 << 20;
@@ -167,5 +166,83 @@ fn check_type(settings: &impl Lookup, name: &str) -> Result<(), InvalidSetting> 
             let given = given.escape_debug();
             Err(settings.invalid(name, format!("{given} is not supported; use PEM, PKCS12 or JKS")))
         }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Contents {
+    keys: Vec<KeyEntry>,
+    /// The certificates that are trusted by themselves.
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+/// A private key, which is decrypted only if the store is used as a key store.
+#[derive(Debug)]
+struct KeyEntry {
+    encoding: KeyEncoding,
+    key: Secret,
+    /// The key's own certificate first.
+    chain: Vec<CertificateDer<'static>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeyEncoding {
+    Pkcs1,
+    Sec1,
+    Pkcs8,
+    EncryptedPkcs8,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Passwords {
+    store: Option<Secret>,
+    key: Option<Secret>,
+}
+
+impl Contents {
+    fn into_trusted(mut self) -> Vec<CertificateDer<'static>> {
+        let own = self.keys.into_iter().filter_map(|entry| entry.chain.into_iter().next());
+        self.certificates.extend(own);
+        self.certificates
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum StoreError {
+    #[error("it is not a PEM, PKCS#12 or JKS store")]
+    UnknownFormat,
+    #[error("it is {0}, which is not supported; convert it to PEM or PKCS#12")]
+    Format(&'static str),
+    #[error("it is truncated or corrupt")]
+    Malformed,
+    #[error("the store password is missing or wrong, or the store is corrupt")]
+    StorePassword,
+    #[error("the private key cannot be decrypted; ssl.key.password is missing or wrong")]
+    KeyPassword,
+    #[error("it is protected with the unsupported algorithm {0}; encrypt it with AES and PBKDF2")]
+    Algorithm(String),
+    #[error("its key derivation has {0} iterations, outside the range of 1 to {1}")]
+    Iterations(u32, u32),
+    #[error(
+        "the private key has OpenSSL's traditional encryption; convert it with `openssl pkcs8 -topk8`"
+    )]
+    TraditionalEncryption,
+    #[error("it contains no private key")]
+    NoKey,
+    #[error("it contains more than one private key")]
+    SeveralKeys,
+    #[error("it contains no certificate")]
+    NoCertificate,
+    #[error(
+        "the private key is invalid or not supported; use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519"
+    )]
+    KeyType,
+    #[error("the private key does not belong to the first certificate of its chain")]
+    KeyMismatch,
+}
+
+impl From<Malformed> for StoreError {
+    fn from(Malformed: Malformed) -> Self {
+        Self::Malformed
     }
 }

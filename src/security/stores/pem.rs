@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use highwater_config::decode_text_lossy;
 use zeroize::Zeroizing;
 
-use super::contents::{Contents, KeyEncoding, KeyEntry};
-use super::error::StoreError;
+use super::StoreError;
+use super::{Contents, KeyEncoding, KeyEntry};
 use crate::Secret;
 use crate::der::Reader;
 

@@ -3,9 +3,9 @@
 use ring::hmac;
 use rustls::pki_types::CertificateDer;
 
-use super::contents::{Contents, KeyEncoding, KeyEntry};
+use super::StoreError;
 use super::encryption::{self, Derivation, Purpose};
-use super::error::StoreError;
+use super::{Contents, KeyEncoding, KeyEntry};
 use crate::Secret;
 use crate::der::{self, Malformed, Reader};
 use crate::x509::Certificate;

@@ -12,7 +12,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{Signer, SigningKey};
 use rustls::{DigitallySignedStruct, SignatureAlgorithm, SignatureScheme};
 
-use super::error::StoreError;
+use super::StoreError;
 use crate::der::{self, Malformed, Reader};
 
 pub(super) const RSASSA_PSS: &str = "1.2.840.113549.1.1.10";

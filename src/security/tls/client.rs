@@ -15,8 +15,7 @@ use rustls::{
 };
 use webpki::{EndEntityCert, Error, KeyUsage};
 
-use super::context::ENGINE_FACTORY;
-use super::protocols::Protocols;
+use super::context::{ENGINE_FACTORY, Protocols};
 use super::trust::{Presented, Trust, readable, timestamp};
 use crate::client_properties::ClientProperties;
 use crate::settings::NoSettings;

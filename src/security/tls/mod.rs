@@ -5,7 +5,6 @@ mod client_auth;
 mod context;
 mod listeners;
 mod principal_mapping;
-mod protocols;
 mod signatures;
 mod trust;
 

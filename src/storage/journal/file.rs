@@ -6,15 +6,24 @@
 //! No block is written beyond the length that the file's [`ExistenceMark`] records, so a shorter
 //! file is damaged. The length doubles, which costs two more syncs each time. The new part is a
 //! hole, and takes no disk space until it is written.
+//!
+//! Decides when the active file is sealed before it is full.
+//!
+//! A sync after a write to new space must also write the file's metadata, so a small journal that
+//! is overwritten often has the cheapest commits. A checkpoint costs a sync for each log, so many
+//! logs need a large one. The length therefore follows the number of logs.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_env::{AlignedBuffer, File, FileSystem, OpenMode};
+use highwater_types::{PartitionIndex, TopicId};
 
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BlockHeader, Generation};
-use super::{ExistenceMark, guard};
+use super::{BatchLocation, ExistenceMark, guard};
 
 /// A file of at least this length grows by this much at a time if its blocks are small. Only that
 /// commit has to sync the file's metadata, which doubles the time of a sync.
@@ -166,4 +175,50 @@ impl JournalFile {
             written => written,
         }
     }
+}
+
+const FILE_BYTES_MIN: u64 = 8 << 20;
+const BYTES_PER_LOG: u64 = 512 << 10;
+
+/// The logs with batches in the active file, as long as they affect its length.
+#[derive(Debug)]
+pub(super) struct Rotation {
+    logs: HashSet<(TopicId, PartitionIndex)>,
+    full_at: u64,
+}
+
+impl Rotation {
+    pub(super) fn new(full_at: u64) -> Self {
+        Self { logs: HashSet::new(), full_at }
+    }
+
+    pub(super) fn add(&mut self, location: &BatchLocation<'_>) {
+        if self.due_at() < self.full_at {
+            self.logs.insert((location.topic_id, location.partition));
+        }
+    }
+
+    /// The position at which the file is sealed, provided that the other one has been retired.
+    pub(super) fn due_at(&self) -> u64 {
+        (self.logs.len() as u64 * BYTES_PER_LOG).max(FILE_BYTES_MIN).min(self.full_at)
+    }
+
+    pub(super) fn reset(&mut self) {
+        self.logs.clear();
+    }
+}
+
+/// The totals of a journal since startup.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct JournalStats {
+    pub written_bytes: u64,
+    pub commits: u64,
+    /// The time of the commits up to their sync.
+    pub write_time: Duration,
+    pub sync_time: Duration,
+    /// On the monotonic clock.
+    pub last_commit_at: Duration,
+    pub checkpoints: u64,
+    pub checkpoint_time: Duration,
 }

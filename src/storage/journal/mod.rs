@@ -3,7 +3,7 @@
 //!
 //! A batch is written to its segment as usual, and a copy is *staged* here. A *commit* writes all
 //! staged batches as one block and syncs it. Two files take turns: when the active one is long
-//! enough (`rotation`) it is *sealed*, and a *checkpoint* syncs the segments and then *retires* it,
+//! enough it is *sealed*, and a *checkpoint* syncs the segments and then *retires* it,
 //! so that it can be overwritten. After a crash, `log::StoredJournal` restores what the segments
 //! have lost.
 //!
@@ -19,15 +19,12 @@
 
 mod block;
 mod deferred;
-mod existence_mark;
 mod file;
 mod format;
 pub mod guard;
 pub mod held;
 mod listing;
 mod reader;
-mod rotation;
-mod stats;
 #[cfg(test)]
 mod tests;
 
@@ -42,14 +39,12 @@ use tokio::sync::Notify;
 
 use self::block::Block;
 pub use self::deferred::DeferredJournal;
-pub use self::existence_mark::ExistenceMark;
-use self::file::{FileLimits, JournalFile};
+pub use self::file::JournalStats;
+use self::file::{FileLimits, JournalFile, Rotation};
 pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
-pub use self::listing::JournalFiles;
+pub use self::listing::{ExistenceMark, JournalFiles};
 pub use self::reader::{JournalDamage, JournalReader, JournaledBatch};
-use self::rotation::Rotation;
-pub use self::stats::JournalStats;
 
 const FILE_NAMES: [&str; 2] = ["highwater-journal.0", "highwater-journal.1"];
 

@@ -1,13 +1,12 @@
 //! The handle of several throwaway brokers. A [`TestBroker`](super::TestBroker) wraps one that has
 //! a single node.
 //!
-//! - `listeners` chooses the ports, `launch` starts the brokers, and `members` stops, isolates and
+//! - `launch` chooses the ports and starts the brokers, and `members` stops, isolates and
 //!   restarts them.
 //! - `topics` moves and compacts partitions, and `groups` waits for consumers.
 
 mod groups;
-mod launch;
-pub(crate) mod listeners;
+pub(crate) mod launch;
 mod members;
 mod topics;
 

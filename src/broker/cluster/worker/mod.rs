@@ -4,22 +4,18 @@
 //! - `summaries` bounds the write-ahead log.
 //! - `plan` finds the partitions that this broker should lead, and does not. `failover` gets those
 //!   without a leader, unless `obstacles` make them wait, and `hand_over` gets the others. Both end
-//!   in an `adoption`. `stand_in` leaves a failover to a broker that reaches the WAL store.
-//! - `release` drops or takes back the logs that other brokers have requested.
+//!   in an `adoption`.
 //!
-//! The third is in `cleanup`. It deletes what a summary has replaced and, by `sweep`, the
-//! write-ahead logs of earlier incarnations.
+//! The third is in `cleanup`. It deletes what a summary has replaced, and the write-ahead logs of
+//! earlier incarnations.
 
 mod adoption;
 mod cleanup;
-mod failover;
+pub(super) mod failover;
 mod hand_over;
 mod obstacles;
 mod plan;
-mod release;
-pub(super) mod stand_in;
 mod summaries;
-mod sweep;
 
 use std::collections::HashSet;
 use std::io;

@@ -3,12 +3,11 @@
 //! - `topics`: CreateTopics, DeleteTopics, CreatePartitions and automatic topic creation.
 //! - `configs`: DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 //! - `cluster`: endpoints, partition leadership and authorized operations.
-//! - `describe_log_dirs`, `alter_log_dirs`: DescribeLogDirs and AlterReplicaLogDirs.
+//! - `log_dirs`: DescribeLogDirs and AlterReplicaLogDirs.
 
-mod alter_log_dirs;
 pub mod cluster;
 pub mod configs;
-mod describe_log_dirs;
+mod log_dirs;
 pub mod topics;
 
 use std::fmt::Debug;
@@ -24,8 +23,7 @@ use highwater_metadata::{ChangeLock, MetadataStore};
 use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
 
-pub use self::alter_log_dirs::MoveRequestError;
-pub use self::describe_log_dirs::{DirectoryUsage, PartitionUsage};
+pub use self::log_dirs::{DirectoryUsage, MoveRequestError, PartitionUsage};
 
 /// Runs admin operations. All of them are synchronous.
 #[derive(Debug)]

@@ -3,23 +3,21 @@
 //! A failed write or sync takes the directory offline until the broker restarts: it accepts no
 //! appends, reads fail with KAFKA_STORAGE_ERROR, and it gets no clean shutdown marker.
 //!
-//! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
+//! - `checkpoints`: the offset checkpoints, and their entries for deleted topics.
 //! - `log_starts`: verifies the log start offset checkpoint.
 //! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
-//! - `space`: keeps a floor of free space.
-//! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
+//! - `space`: keeps a floor of free space, and reports a full disk.
+//! - `stalls`: detects a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
 //! - `events`: what a directory reports to its listener.
 
 mod checkpoints;
-mod disk_full;
 mod events;
 mod failures;
 mod log_starts;
 pub mod open_logs;
 mod space;
-mod stale_entries;
 pub mod stalls;
 mod start_mark;
 
@@ -46,17 +44,15 @@ use parking_lot::Mutex;
 
 pub use self::checkpoints::CHECKPOINTS;
 pub(crate) use self::checkpoints::FutureLogOffsets;
-use self::checkpoints::read_checkpoint;
-use self::disk_full::DiskFullState;
+use self::checkpoints::{StaleEntries, read_checkpoint};
 pub(crate) use self::events::{DirectoryEvent, DirectoryListener};
 pub use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
 pub use self::log_starts::LogStartCorrection;
 use self::log_starts::StoredLogStarts;
 use self::open_logs::OpenLogs;
-use self::space::SpaceState;
+use self::space::{DiskFullState, SpaceState};
 pub use self::space::{SpaceLevel, SpaceReport};
-use self::stale_entries::StaleEntries;
 use self::start_mark::StartMark;
 
 /// How long appends stay on the blocking pool after a stall.

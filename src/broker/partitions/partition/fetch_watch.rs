@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::delayed_fetch::DelayedFetch;
+use super::purgatory::DelayedFetch;
 
 /// The partition changes that one session has not yet processed.
 #[derive(Debug, Default)]

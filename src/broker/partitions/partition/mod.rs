@@ -4,16 +4,16 @@
 //! - `append`: appends, transaction verification and transaction markers.
 //! - `follower`: the changes that only the mirror makes to a read-only topic.
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
-//! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
+//! - `sync`: sync work, and the responses that wait for it.
 //! - `journal`: appends that the write-ahead journal makes durable.
 //! - `wal`: appends that the write-ahead log of a cluster makes durable.
-//! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
+//! - `purgatory`, `fetch_watch`: the fetches that wait for data.
 //! - `delay`: the records that a delay topic still hides.
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
 //! - `firing_leases`: the fencing tokens and holds of a cluster's schedule partitions.
 //! - `events`: what a partition reports to its listener.
 //! - `state`: whether the partition accepts appends.
-//! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
+//! - `idle`, `cleaning_state`: idle logs, and the cleaner's state.
 //! - `tiering`: the state of tiered storage.
 //! - `topic`: the partition slots and config of one topic.
 //!
@@ -30,9 +30,7 @@
 mod append;
 mod cleaning_state;
 mod delay;
-mod delayed_fetch;
 mod events;
-mod failure;
 mod fetch_watch;
 mod firing_leases;
 mod follower;
@@ -45,7 +43,6 @@ mod purgatory;
 mod segment_list;
 mod state;
 mod sync;
-mod sync_waiter;
 mod tiering;
 mod topic;
 mod wal;
@@ -63,9 +60,7 @@ use tokio::sync::watch;
 pub use self::append::{PartitionAppendError, SyncNeed};
 pub(crate) use self::cleaning_state::CleaningState;
 use self::delay::DelayQueue;
-pub use self::delayed_fetch::DelayedFetch;
 pub(crate) use self::events::{PartitionEvent, PartitionListener};
-pub use self::failure::DAMAGE_REMEDY;
 pub use self::fetch_watch::{SessionChanges, Watch, Watcher};
 pub use self::firing_leases::FiringToken;
 use self::holds::Holds;
@@ -73,11 +68,11 @@ pub use self::holds::{Hold, HoldReason, ScheduleProgress};
 use self::journal::JournalState;
 pub(crate) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;
-pub use self::purgatory::{Competitors, FetchPurgatory};
+pub use self::purgatory::{Competitors, DelayedFetch, FetchPurgatory};
+pub use self::state::DAMAGE_REMEDY;
 use self::state::{AtomicState, State};
 pub(crate) use self::sync::SyncLane;
-pub use self::sync::TakenSync;
-pub use self::sync_waiter::SyncWaiter;
+pub use self::sync::{SyncWaiter, TakenSync};
 use self::tiering::TieringState;
 pub use self::topic::TopicPolicy;
 pub(crate) use self::topic::{Slot, SlotState, TopicPartitions};

@@ -19,7 +19,7 @@ use highwater_types::{DirectoryId, Offset, PartitionIndex, Timestamp, TopicParti
 
 use super::missing::{MissingCause, MissingLog};
 use super::open::fail_if_unsynced;
-use super::recovered_transactions::{marker_for, query_for};
+use super::transactions::{marker_for, query_for};
 use super::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::log_dir::LogDir;

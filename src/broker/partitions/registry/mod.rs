@@ -6,41 +6,33 @@
 //! directories for removal.
 //!
 //! - `open`, `create`, `parallel`, `recovery_progress`: opening and creating logs.
-//! - `no_log`: reading a partition without creating its log.
-//! - `cluster`, `handover`: partitions that other brokers lead, and that come and go.
+//! - `closed`: what is known about a partition without opening or creating its log.
+//! - `handover`: partitions that other brokers lead, and that come and go.
 //! - `downloads`: waiting for remote segments. `delivery`: the delay and holds of an opened log.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
-//! - `remove`, `stray`, `vacated`, `orphaned_transactions`: deleted topics and unknown directories.
-//! - `recovered_transactions`: the open transactions of logs that were just opened.
+//! - `remove`, `stray`: deleted topics and unknown directories.
+//! - `transactions`: the open transactions of logs that were just opened, or deleted.
 //! - `truncation`: closes, truncates and reopens the log of a mirrored partition.
 //! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
-//! - `closed_retention`, `closed_cleaning`: which unopened logs need retention or cleaning.
 
 mod checkpoints;
-mod closed_cleaning;
-mod closed_retention;
-mod closed_size;
-mod cluster;
+mod closed;
 mod create;
 mod delivery;
 mod downloads;
 mod handover;
 pub mod lost_directories;
 mod missing;
-mod no_log;
 mod open;
-mod orphaned_transactions;
 mod parallel;
 mod placement;
-pub mod recorded_outcomes;
-pub mod recovered_transactions;
 mod recovery_progress;
 mod remove;
 mod stored;
 pub mod stray;
+pub mod transactions;
 mod truncation;
-mod vacated;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -59,18 +51,16 @@ use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPart
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
 
-pub use self::closed_size::size_on_disk;
+pub use self::closed::{Readable, size_on_disk};
 pub use self::missing::MissingLog;
-pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;
 use self::open::Rejection;
-use self::orphaned_transactions::OrphanedTransactions;
 pub use self::placement::Placement;
-pub use self::recovered_transactions::RecoveredTransaction;
-use self::recovered_transactions::RecoveredTransactions;
 pub(crate) use self::remove::remove_deleted_directory;
 pub use self::stored::StoredLog;
-use self::vacated::VacatedNames;
+use self::stray::VacatedNames;
+pub use self::transactions::RecoveredTransaction;
+use self::transactions::{OrphanedTransactions, RecoveredTransactions};
 use super::delivery_context::DeliveryContext;
 use super::deployment::Deployment;
 use super::dynamic_config::DynamicConfig;
@@ -568,8 +558,8 @@ impl PartitionRegistry {
             || policy.valid_until != current.valid_until
         {
             // A promoted topic keeps its records until the next pass, like any other.
-            let is_lowered = !current.is_read_only
-                && closed_retention::retains_less(&policy.settings, &current.settings);
+            let is_lowered =
+                !current.is_read_only && closed::retains_less(&policy.settings, &current.settings);
             partitions.set_policy(policy);
             self.topics_changed.notify_waiters();
             if is_lowered {

@@ -20,7 +20,6 @@
 mod checkpoint;
 mod group;
 mod listing;
-mod pace;
 mod pool;
 mod write_back;
 

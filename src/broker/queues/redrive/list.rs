@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use highwater_types::{Offset, PartitionIndex};
 
-use super::positions::Positions;
-use super::remaining::Remaining;
+use super::positions::{Positions, Remaining};
 use super::scan::{Scan, examine};
 use super::{Access, DeadLetterTopic, Filter, Letter, LetterState};
 

@@ -11,7 +11,6 @@ mod letter;
 mod list;
 mod positions;
 mod purge;
-mod remaining;
 mod run;
 mod scan;
 mod source;

@@ -8,8 +8,7 @@ use highwater_broker_operations::admin::Mode;
 use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex};
 
-use super::positions::Positions;
-use super::remaining::Remaining;
+use super::positions::{Positions, Remaining};
 use super::scan::{Scan, examine};
 use super::{Access, DeadLetterTopic};
 

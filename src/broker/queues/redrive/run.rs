@@ -12,8 +12,7 @@ use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex};
 
 use super::chunks::Chunks;
-use super::positions::Positions;
-use super::remaining::Remaining;
+use super::positions::{Positions, Remaining};
 use super::scan::{Scan, examine};
 use super::{Access, Chunk, Content, DeadLetterTopic, Filter, Letter, Position, Refusal, Target};
 

@@ -7,8 +7,7 @@ use highwater_env::off_thread;
 use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex};
 
-use super::positions::Positions;
-use super::remaining::Remaining;
+use super::positions::{Positions, Remaining};
 use super::source::{SourceRange, SourceRanges};
 use super::{Access, Content, DeadLetterTopic, Filter, Letter, Location, Read, Refusal};
 

@@ -3,7 +3,6 @@
 pub(super) mod fetch;
 pub(super) mod offsets;
 pub(super) mod produce;
-mod schedule_rights;
-mod schedule_topics;
+mod schedules;
 mod schemas;
 mod share_fetch;

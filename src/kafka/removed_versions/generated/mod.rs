@@ -4,8 +4,8 @@
 
 //! How each removed version differs from the oldest current one.
 
-use super::rewrite::Rule::{Equals, Fixed, Insert, List, Omit, Structs, Text};
-use super::rewrite::Translation;
+use super::Rule::{Equals, Fixed, Insert, List, Omit, Structs, Text};
+use super::Translation;
 
 /// To version 2.
 pub(super) static OFFSET_COMMIT: &[Translation] = &[

@@ -9,7 +9,8 @@ use highwater_records::batch::crc32c;
 use highwater_records::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
 use highwater_types::Offset;
 
-use super::blocks::Block;
+use super::blocks::{Block, Blocks};
+use crate::segment::checked_scan::CorruptBatch;
 use crate::segment::{FileKind, Segment};
 
 /// True if the transaction has a batch or its marker in `range`, or begins before and ends after
@@ -81,4 +82,33 @@ impl<'a> EntryReader<'a> {
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+/// The result of scanning the batches of a segment for aborted transactions.
+#[derive(Debug)]
+pub(crate) struct RebuiltTxnIndex {
+    /// In marker order. Empty unless the file was lost, and then as large as the file was.
+    pub(crate) aborted: Vec<AbortedEntry>,
+    pub(crate) blocks: Blocks,
+    /// No transaction that began below it ends in a later segment.
+    pub(crate) stable_to: Offset,
+    /// The offset after the last scanned batch.
+    pub(crate) end_offset: Offset,
+    /// The length of the segment at the time of the scan.
+    pub(crate) len: u64,
+    /// The corrupt batch that ended the scan early, if any.
+    pub(crate) corrupt: Option<CorruptBatch>,
+}
+
+impl RebuiltTxnIndex {
+    /// Returns the entries that overlap `range`. Fails if a corrupt batch hides the outcome of a
+    /// transaction in it.
+    pub(crate) fn overlapping(&self, range: &Range<Offset>) -> io::Result<Vec<AbortedEntry>> {
+        if let Some(corrupt) = self.corrupt.filter(|_| self.stable_to < range.end) {
+            return Err(corrupt.into());
+        }
+        let blocks = self.blocks.overlapping(range).into_iter();
+        let entries = blocks.flat_map(|block| &self.aborted[block.entries()]);
+        Ok(entries.filter(|entry| overlaps(entry, range)).copied().collect())
+    }
 }

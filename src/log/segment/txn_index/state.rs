@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::blocks::Blocks;
 use super::open_transactions::OpenTransactions;
-use super::rebuilt::RebuiltTxnIndex;
+use super::reader::RebuiltTxnIndex;
 use crate::segment::{FileKind, Segment};
 
 /// The transaction index of one segment.

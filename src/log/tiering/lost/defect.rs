@@ -6,8 +6,7 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TRAILE
 use highwater_storage::checksum::crc32c_append;
 use highwater_storage::remote::{Store, StoreError};
 
-use super::estimate::is_estimate;
-use super::manifest::UNKNOWN_SEGMENT;
+use super::manifest::{UNKNOWN_SEGMENT, is_estimate};
 
 const READ_BYTES: u64 = 8 << 20;
 

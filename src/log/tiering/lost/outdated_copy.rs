@@ -8,8 +8,7 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_records::format::tier_manifest::TierManifest;
 use highwater_storage::remote::{Store, StoreError};
 
-use super::estimate::is_estimate;
-use super::manifest::{RebuiltManifest, UNKNOWN_SEGMENT, rebuild_manifest};
+use super::manifest::{RebuiltManifest, UNKNOWN_SEGMENT, is_estimate, rebuild_manifest};
 use crate::recovery::partition_directory::{create_empty_segment, segment_bases};
 use crate::recovery::tier_manifest::read_tier_manifest;
 use crate::segment::{FileKind, file_name};

@@ -25,8 +25,8 @@ use super::change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
     VALUE_BYTES_MAX,
 };
-use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
 use super::{BrokerConfigs, loggers, tls};
+use super::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
 use crate::admin::{Admin, Mode};
 use crate::telemetry::{InvalidSubscription, Subscription};
 

@@ -6,7 +6,7 @@ use highwater_config::{
 use highwater_metadata::ChangeError;
 use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 
-use super::resource::ResourceName;
+use super::ResourceName;
 use crate::admin::Mode;
 
 /// A request to alter the configs of resources.

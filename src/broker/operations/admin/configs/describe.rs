@@ -8,7 +8,7 @@ use highwater_metadata::{ConfigResource, Image};
 use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 
 use super::BrokerConfigs;
-use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource};
+use super::{NotThisBroker, ResourceName, ResourceType, broker_resource};
 use crate::admin::Admin;
 
 /// A resource and the keys to describe.

@@ -1,5 +1,5 @@
-//! Config operations: `describe`, and `alter` with its request types in `change`. `resource`
-//! identifies what a config belongs to, and `loggers` exposes the log level.
+//! Config operations: `describe`, and `alter` with its request types in `change`. `loggers`
+//! exposes the log level.
 //!
 //! Overrides are stored in the metadata image; the table in `highwater_config` defines their
 //! meaning and valid values. A change is validated together with the existing overrides and written
@@ -10,7 +10,6 @@ mod alter;
 mod change;
 mod describe;
 mod loggers;
-mod resource;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -22,15 +21,14 @@ use highwater_config::{
     BrokerSettings, DescribedConfig, Layers, Overrides, describe_group, describe_topic,
 };
 use highwater_metadata::{ConfigResource, Image};
+use highwater_types::{BrokerId, TopicName};
 
-pub use alter::check_shapes;
-pub use alter::diff_overrides;
-pub use change::VALUE_BYTES_MAX;
+pub use alter::{check_shapes, diff_overrides};
 pub use change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
+    VALUE_BYTES_MAX,
 };
 pub use describe::{DescribeConfigError, ResourceToDescribe};
-pub use resource::{ResourceName, ResourceType};
 
 /// The broker config as of one metadata image, which supplies the defaults of topics and groups.
 #[derive(Debug)]
@@ -89,4 +87,73 @@ impl BrokerConfigs {
     pub fn of_group(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
         describe_group(self.layers(), overrides)
     }
+}
+
+/// The type of a resource (Kafka's `ConfigResource.Type`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ResourceType {
+    Topic,
+    /// One broker, or the cluster default if the name is empty.
+    Broker,
+    /// The log levels of a broker.
+    BrokerLogger,
+    /// A client metrics subscription.
+    ClientMetrics,
+    Group,
+}
+
+impl ResourceType {
+    /// Returns the protocol code.
+    pub fn code(self) -> i8 {
+        match self {
+            Self::Topic => 2,
+            Self::Broker => 4,
+            Self::BrokerLogger => 8,
+            Self::ClientMetrics => 16,
+            Self::Group => 32,
+        }
+    }
+
+    /// Parses a protocol code.
+    pub fn from_code(code: i8) -> Option<Self> {
+        match code {
+            2 => Some(Self::Topic),
+            4 => Some(Self::Broker),
+            8 => Some(Self::BrokerLogger),
+            16 => Some(Self::ClientMetrics),
+            32 => Some(Self::Group),
+            _ => None,
+        }
+    }
+}
+
+/// A resource as a request identifies it. The name has not been validated.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ResourceName {
+    pub kind: ResourceType,
+    /// The resource name.
+    pub name: String,
+}
+
+/// Why a resource name does not identify this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NotThisBroker {
+    NotANumber,
+    AnotherBroker,
+}
+
+/// Resolves a broker resource name to this broker, or to the cluster default if it is empty.
+fn broker_resource(node: BrokerId, name: &str) -> Result<ConfigResource, NotThisBroker> {
+    if name.is_empty() {
+        return Ok(ConfigResource::ClusterDefault);
+    }
+    match name.parse::<i32>() {
+        Ok(id) if id == node.get() => Ok(ConfigResource::Broker(node)),
+        Ok(_) => Err(NotThisBroker::AnotherBroker),
+        Err(_) => Err(NotThisBroker::NotANumber),
+    }
+}
+
+fn topic_resource(name: &TopicName) -> ConfigResource {
+    ConfigResource::Topic(name.clone())
 }

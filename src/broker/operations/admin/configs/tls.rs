@@ -6,9 +6,9 @@ use highwater_observe::warn;
 use highwater_security::tls::{Prepared, TlsListener};
 
 use super::BrokerConfigs;
+use super::ResourceType;
 use super::alter::PlannedChange;
 use super::change::{KeyChange, ResourceChange};
-use super::resource::ResourceType;
 use crate::admin::Admin;
 
 impl Admin {

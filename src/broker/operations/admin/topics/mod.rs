@@ -1,5 +1,5 @@
 //! Topic operations: `create`, `delete`, `create_partitions` and `auto_create`. `assignment`
-//! validates replica assignments, and `internal` defines the internal topics.
+//! validates replica assignments.
 //!
 //! Every change is validated against the current metadata image and then written in one append to
 //! the metadata log. Both happen under [`lock_changes`](super::Admin::lock_changes), so the
@@ -14,7 +14,6 @@ mod auto_create;
 mod create;
 mod create_partitions;
 mod delete;
-mod internal;
 mod letter_case;
 mod mirrored;
 #[cfg(test)]

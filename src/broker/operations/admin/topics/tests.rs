@@ -14,7 +14,7 @@ use super::create::{self, CreationRules};
 use super::create_partitions::{CreatePartitionsError, NewPartitions};
 use super::delete::{self, DeleteTopicError, TopicToDelete};
 use super::{
-    BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, create_partitions, internal,
+    BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, auto_create, create_partitions,
 };
 
 const NODE: BrokerId = BrokerId::new(1);
@@ -123,13 +123,13 @@ fn internal_topics_have_no_more_replicas_than_brokers() {
     let sources = Sources { file, host_name: "host".to_owned(), ..Sources::default() };
     let settings = config::load(sources).unwrap().settings;
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
-        assert_eq!(internal::spec(&settings, name, 5).unwrap().replication_factor, 3);
-        let spec = internal::spec(&settings, name, 1).unwrap();
+        assert_eq!(auto_create::spec(&settings, name, 5).unwrap().replication_factor, 3);
+        let spec = auto_create::spec(&settings, name, 1).unwrap();
         assert_eq!((spec.replication_factor, spec.partitions), (1, 50));
         let outcomes = plan(&image(&[]), vec![spec]);
         assert!(outcomes[0].1.is_none(), "{name}: {:?}", outcomes[0].1);
     }
-    assert!(internal::spec(&settings, "orders", 1).is_none());
+    assert!(auto_create::spec(&settings, "orders", 1).is_none());
 }
 
 #[test]

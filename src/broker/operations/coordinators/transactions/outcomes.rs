@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use highwater_broker_partitions::registry::recorded_outcomes::by_producer;
+use highwater_broker_partitions::registry::transactions::by_producer;
 use highwater_broker_peers::PeerRequest;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome, TransactionShard};

@@ -14,7 +14,7 @@ use highwater_broker_partitions::dynamic_config::DynamicConfig;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::RecoveredTransaction;
-use highwater_broker_partitions::registry::recovered_transactions::{marker_for, query_for};
+use highwater_broker_partitions::registry::transactions::{marker_for, query_for};
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 use highwater_env::{self as env, off_thread};
 use highwater_log::ActiveProducer;

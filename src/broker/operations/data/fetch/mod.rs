@@ -9,7 +9,6 @@
 //! - `sessions` holds the incremental fetch sessions, and `incremental` fetches within one.
 
 mod incremental;
-mod metrics;
 mod plan;
 mod read;
 pub mod sessions;
@@ -22,12 +21,11 @@ use highwater_broker_partitions::partition::{DelayedFetch, FetchPurgatory};
 use highwater_broker_partitions::registry::{Lookup, Readable};
 use highwater_env::{Step, off_thread};
 use highwater_log::{AbortedTransaction, Isolation, LeaderEpochs, Slice};
-use highwater_observe::ReadFrom;
+use highwater_observe::{Metrics, ReadFrom};
 use highwater_storage::remote::without_waiting;
 use highwater_types::{LeaderEpoch, Offset};
 
 pub use self::incremental::SessionFetched;
-use self::metrics::DelayedFetchTimer;
 pub use self::plan::{
     EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_without_log,
 };
@@ -36,6 +34,7 @@ use self::read::{ReadAttempt, ReadSource};
 pub(crate) use self::read::{check_served, not_leader};
 use self::sessions::SessionFetch;
 use super::DataPlane;
+use crate::data::metrics::{GaugeGuard, as_u64};
 
 /// A fetch that has waited this long completes early if other requests are waiting for memory,
 /// because it and the later requests of its connection may be holding some.
@@ -125,7 +124,7 @@ impl DataPlane {
                 partition.count_read(fetched.records.len);
             }
         }
-        metrics::record_fetch(&self.metrics, &attempt.results);
+        record_fetch(&self.metrics, &attempt.results);
         attempt.results
     }
 
@@ -290,5 +289,37 @@ fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
         Lookup::Open(partition) => Some(partition.purgatory()),
         Lookup::Closed(closed) => Some(closed.purgatory()),
         Lookup::Unknown => None,
+    }
+}
+
+/// Counts the results of a fetch.
+fn record_fetch(metrics: &Metrics, results: &[Result<Fetched, FetchError>]) {
+    let failed = results.iter().filter(|result| result.is_err()).count();
+    let bytes: usize = results.iter().flatten().map(|record_fetch| record_fetch.records.len).sum();
+    metrics.fetch_requests.add(as_u64(results.len()));
+    metrics.bytes_out.add(as_u64(bytes));
+    if failed > 0 {
+        metrics.fetch_failed.add(as_u64(failed));
+    }
+}
+
+/// Counts a delayed fetch as waiting, and records its wait time on drop.
+struct DelayedFetchTimer<'a> {
+    data_plane: &'a DataPlane,
+    since: Duration,
+    _waiting: GaugeGuard<'a>,
+}
+
+impl<'a> DelayedFetchTimer<'a> {
+    fn begin(data_plane: &'a DataPlane) -> Self {
+        let _waiting = GaugeGuard::begin(&data_plane.metrics.fetches_waiting);
+        Self { data_plane, since: data_plane.env.clock.monotonic(), _waiting }
+    }
+}
+
+impl Drop for DelayedFetchTimer<'_> {
+    fn drop(&mut self) {
+        let waited = self.data_plane.env.clock.monotonic().saturating_sub(self.since);
+        self.data_plane.metrics.fetch_wait_seconds.observe(waited);
     }
 }

@@ -8,7 +8,7 @@ use highwater_coordinator::share_state::{Annotation, DeliveryState, StateBatch};
 use highwater_env::SeededRandom;
 use highwater_types::{Offset, Timestamp};
 
-use super::accepted::Accepted;
+use super::acknowledge::Accepted;
 use super::ranges::{Ranges, State, Status};
 use super::{Acquisitions, BACKOFF_GRACE, DELAY_GRACE, Delayed, DeliveryCounts, Failure, Policy};
 use crate::dead_letters::{DeadLetterCause, Undeliverable};

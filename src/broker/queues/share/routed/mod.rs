@@ -5,13 +5,12 @@
 //! leader changes. They release the locks when the session is closed or its broker is fenced. If
 //! that request is lost, the locks expire.
 //!
-//! - `receive` fetches from one leader after another, and `watches` waits for records on all.
+//! - `receive` fetches from one leader after another, and waits for records on all.
 //! - `leader` serves the requests, which `messages` declares.
 
 mod leader;
 mod messages;
 mod receive;
-mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,11 +28,8 @@ use self::messages::{
     CountRecords, PartitionRequest, ReleaseRecords, ServeFailures, ServeMember, ServedMember,
     WorkerFailure,
 };
-use self::receive::Receive;
-use self::watches::Watches;
-use super::reply::{Reply, ShareResponse};
-use super::request::FINAL_EPOCH;
-use super::resolver::{MayRead, Resolver};
+use self::receive::{Receive, Watches};
+use super::request::{FINAL_EPOCH, MayRead, Reply, Resolver, ShareResponse};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
     Acknowledgement, RecordStates, ShareDelivery, SharePartitionError, ShareRequest,

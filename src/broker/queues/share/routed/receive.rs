@@ -2,20 +2,26 @@
 //!
 //! Records are acquired from one leader at a time and without a wait, so none are acquired beyond
 //! the limits of the request. To wait, the fetch watches all leaders, which acquires nothing.
+//!
+//! The long polls with which a broker waits for records on the leaders.
+//!
+//! A request to another broker cannot be withdrawn, so a watch usually outlives the fetch that has
+//! started it. All fetches of a group for the same partitions therefore share one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use highwater_env::Sleep;
+use highwater_env::{self as env, Shutdown, Sleep};
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_types::BrokerId;
+use parking_lot::Mutex;
 
 use super::Relay;
 use super::messages::{PartitionRequest, ServeMember, ServedMember, WatchRecords};
-use crate::share::resolver::Resolver;
+use crate::share::request::Resolver;
 use crate::share::sessions::ShareSession;
 use crate::share::{ShareFetchLimits, SharePartitionError, ShareResponse, TopicIdPartition};
 
@@ -217,5 +223,61 @@ impl Receive {
     fn set_unavailable(&mut self, partitions: &[TopicIdPartition]) {
         let error = SharePartitionError::LeaderUnavailable;
         self.errors.extend(partitions.iter().map(|id| (*id, error)));
+    }
+}
+
+/// The wait of one watch. A fetch that waits longer starts another.
+const WAIT_MS: i32 = 10_000;
+
+/// Leaves most of a link's requests to other features. Further fetches poll instead.
+const WATCHES_MAX: usize = 2_048;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A leader, a group and its partitions there.
+type Key = (BrokerId, Arc<str>, Vec<TopicIdPartition>);
+
+/// The watches in progress, each with the signal of its end.
+#[derive(Debug, Default)]
+pub(super) struct Watches(Mutex<HashMap<Key, Shutdown>>);
+
+impl Relay {
+    /// Returns a signal that is requested at the latest when one of the partitions has a record to
+    /// acquire, or fails.
+    pub(super) fn watch(
+        self: &Arc<Self>,
+        leader: BrokerId,
+        group: &Arc<str>,
+        partitions: Vec<TopicIdPartition>,
+    ) -> Shutdown {
+        let key = (leader, Arc::clone(group), partitions);
+        let mut watches = self.watches.0.lock();
+        if let Some(ended) = watches.get(&key) {
+            return ended.clone();
+        }
+        let this = Arc::clone(self);
+        let ended = Shutdown::default();
+        let is_admitted = watches.len() < WATCHES_MAX;
+        if is_admitted {
+            watches.insert(key.clone(), ended.clone());
+        }
+        let signal = ended.clone();
+        // Detached: it ends with the response, or with the timeout of the call.
+        drop(env::spawn(async move {
+            if is_admitted {
+                this.run_watch(key).await;
+            } else {
+                this.router.clock().sleep(POLL_INTERVAL).await;
+            }
+            signal.request();
+        }));
+        ended
+    }
+
+    /// The result does not matter: the fetches try all their partitions again.
+    async fn run_watch(&self, key: Key) {
+        let (leader, group, partitions) = key.clone();
+        let request = WatchRecords { group: group.to_string(), partitions, wait_ms: WAIT_MS };
+        drop(self.router.call(leader, request).await);
+        self.watches.0.lock().remove(&key);
     }
 }
