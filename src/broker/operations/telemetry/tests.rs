@@ -10,8 +10,8 @@ use super::series::{Capacity, INSTANCE_BYTES_MAX, INSTANCE_SERIES_MAX, Merged, P
 use super::*;
 
 /// Payloads that these clients pushed to Apache Kafka 4.4.
-const JAVA: &[u8] = include_bytes!("../../../tests/golden/telemetry/java-4.4.otlp");
-const LIBRDKAFKA: &[u8] = include_bytes!("../../../tests/golden/telemetry/librdkafka-2.16.otlp");
+const JAVA: &[u8] = include_bytes!("../../../../tests/golden/telemetry/java-4.4.otlp");
+const LIBRDKAFKA: &[u8] = include_bytes!("../../../../tests/golden/telemetry/librdkafka-2.16.otlp");
 
 const UNLIMITED: Capacity = Capacity { series: usize::MAX, bytes: usize::MAX, identity_bytes: 0 };
 const NOW: Duration = Duration::ZERO;
