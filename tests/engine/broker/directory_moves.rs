@@ -382,6 +382,24 @@ async fn invalid_move_requests_are_rejected() {
     run.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_created_in_its_preferred_directory_is_described_and_checkpointed() {
+    let node = Node::with_directories(2);
+    let run = node.start();
+    let preferred = node.paths().remove(1);
+    let refused = begin_move(&run, "t", &preferred);
+    assert!(matches!(refused, Err(MoveRequestError::UnknownPartition)), "{refused:?}");
+    run.create("t", 1, &[]);
+    assert_eq!(assigned_directory(&run, "t"), preferred);
+    run.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
+
+    let usage = run.broker.admin().directory_usage().remove(1);
+    assert_eq!(Vec::from_iter(usage.partitions.into_iter().map(|log| log.name)), [name("t")]);
+    run.stop().await;
+    let checkpoint = preferred.join("replication-offset-checkpoint");
+    assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\nt 0 1\n");
+}
+
 /// The mover changes the metadata on its own thread, which wakes the group coordinator.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_completes_while_a_group_coordinator_is_loaded() {
