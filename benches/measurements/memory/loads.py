@@ -41,13 +41,13 @@ def idle_consumers(address: str, _gateway: str | None) -> str:
         client.create_topic("idle", PARTITIONS)
         client.create_topic_with_leaders("busy", PARTITIONS)
         # The first round warms up a JVM.
-        alone = [fetch_ms(client) for _ in range(2)][-1]
+        alone = [time_fetches(client) for _ in range(2)][-1]
         with repeating(address, IDLE_CONSUMERS, fetch_frame("idle", PARTITIONS, FETCH_WAIT_MS)):
-            beside = [fetch_ms(client) for _ in range(2)][-1]
-    return f"median fetch {alone:.1f} ms alone, {beside:.1f} ms beside them"
+            beside = [time_fetches(client) for _ in range(2)][-1]
+    return f"a fetch takes {alone} alone, {beside} beside them"
 
 
-def fetch_ms(client: Client) -> float:
+def time_fetches(client: Client) -> str:
     request = fetch_frame("busy", PARTITIONS, FETCH_WAIT_MS)
     times: list[float] = []
     while len(times) < FETCHES and sum(times) < FETCH_SECONDS_MAX:
@@ -55,7 +55,9 @@ def fetch_ms(client: Client) -> float:
         client.exchange(request)
         times.append(time.monotonic() - began)
         time.sleep(0.1)
-    return statistics.median(times) * 1_000
+    millis = [1_000 * seconds for seconds in times]
+    mean = statistics.mean(millis)
+    return f"{statistics.median(millis):.1f} ms (mean {mean:.1f}, at most {max(millis):.1f})"
 
 
 def groups(address: str, gateway: str | None) -> str:
