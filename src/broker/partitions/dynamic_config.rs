@@ -39,7 +39,6 @@ impl DynamicConfig {
         self.changed.notified()
     }
 
-    /// Applies the overrides in `image`.
     pub fn apply(&self, image: &Image) {
         let mut overrides = self.overrides.lock();
         let settings = self.current.load_full();

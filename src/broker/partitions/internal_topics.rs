@@ -11,7 +11,6 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topic that stores the state of transactional ids.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// The topic that stores the state of share groups.
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.

@@ -22,13 +22,11 @@ pub enum Job {
     /// Requests a sync: `flush.ms` or the sync interval has elapsed since the first unsynced
     /// append.
     Sync(Weak<Partition>),
-    /// Writes the checkpoints of a log directory.
     Checkpoint(Weak<LogDir>),
     /// Rewrites the checkpoints of a directory if they still hold entries of deleted topics.
     PurgeCheckpoints(Weak<LogDir>),
     /// Checks partition directories for symbolic links and missing segments.
     CheckDirectories(Vec<TopicPartition>),
-    /// Retries opening an offline partition.
     Reopen(TopicId, PartitionIndex),
     /// Closes the files of all idle logs, because the process ran out of file descriptors.
     CloseIdleLogs,
@@ -48,9 +46,7 @@ pub enum Job {
     SweepStoreDaily,
     /// Removes the `.deleted` files whose delay has expired.
     RemoveDeletedFiles(Weak<Partition>),
-    /// Removes the directory of a deleted partition.
     RemoveDirectory(PathBuf),
-    /// Starts firing the records of a schedule partition.
     StartFiring(Weak<Partition>),
     /// Asks the schedule partitions whether they need the unclaimed hold of a target.
     ReviewHold(Weak<Partition>),
@@ -58,14 +54,12 @@ pub enum Job {
     RetentionOf(Weak<Partition>),
     /// The same for each partition of a topic, whose retention has been lowered.
     RetentionOfTopic(TopicId),
-    /// Applies retention to all partitions.
     Retention,
     /// Expires idle producers and closes files that reads left open. Runs only if its generation is
     /// the latest.
     ExpireProducers(u64),
     /// Evicts producers, because producer state is near its memory limit.
     EvictProducers,
-    /// Removes the delegation tokens that have expired.
     RemoveExpiredTokens(Arc<TokenStore>),
 }
 
@@ -97,7 +91,6 @@ impl Scheduler {
         Arc::new(Self { clock, queue, new_earliest: Notify::new() })
     }
 
-    /// Schedules `job` to run after `delay_ms`.
     pub fn schedule(&self, delay_ms: i64, job: Job) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         let due = self.clock.monotonic().saturating_add(delay);

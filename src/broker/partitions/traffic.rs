@@ -71,11 +71,10 @@ impl AddAssign for Traffic {
 
 impl Load {
     pub fn of_interval(traffic: Traffic, end: Timestamp, duration_ms: i64) -> Self {
-        let per_second = |amount: i64| {
-            let divisor = duration_ms.max(1);
+        let divisor = duration_ms.max(1);
+        let peak = traffic.zip(traffic, |amount, _| {
             amount.saturating_mul(1000).saturating_add(divisor - 1) / divisor
-        };
-        let peak = traffic.zip(traffic, |amount, _| per_second(amount));
+        });
         Self { total: traffic, peak, peak_at: end }
     }
 
@@ -106,13 +105,15 @@ impl Sampled {
     /// Returns the growth since the previous call.
     pub fn advance(&self, totals: Traffic) -> Traffic {
         let [bytes_in, bytes_out, count] = &self.0;
-        let growth = |sampled: &AtomicI64, total: i64| {
-            total.saturating_sub(sampled.swap(total, Relaxed)).max(0)
-        };
         Traffic {
             bytes_in: growth(bytes_in, totals.bytes_in),
             bytes_out: growth(bytes_out, totals.bytes_out),
             count: growth(count, totals.count),
         }
     }
+}
+
+/// Stores `total` in `sampled`, and returns by how much it has grown.
+fn growth(sampled: &AtomicI64, total: i64) -> i64 {
+    total.saturating_sub(sampled.swap(total, Relaxed)).max(0)
 }

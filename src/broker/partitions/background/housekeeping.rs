@@ -158,7 +158,6 @@ impl Background {
         self.scheduler.schedule(tokens.check_interval_ms, Job::RemoveExpiredTokens(tokens));
     }
 
-    /// Retries opening an offline partition.
     fn reopen(&self, topic: TopicId, index: PartitionIndex) {
         let topic = self.metadata.image().topic_by_id(topic).cloned();
         if let Some(Lookup::Closed(closed)) =
@@ -203,9 +202,11 @@ impl Background {
         // Read the current image for each entry, because its topic may have just been created.
         let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
         let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
-        let is_new = |name: &_, topic| exists(topic) && manifest.topic_of(name).is_none();
-        let compact_new = || directory.new_logs().map_or(Ok(()), |logs| logs.retain(is_new));
-        if let Err(error) = compacted.and_then(|()| manifest.sync()).and_then(|()| compact_new()) {
+        let compacted = compacted.and_then(|()| manifest.sync()).and_then(|()| {
+            let Some(new_logs) = directory.new_logs() else { return Ok(()) };
+            new_logs.retain(|name, topic| exists(topic) && manifest.topic_of(name).is_none())
+        });
+        if let Err(error) = compacted {
             warn!(directory = %directory.path().display(), %error, "cannot write the partition manifest; retrying with the next checkpoint");
         }
     }

@@ -186,9 +186,8 @@ impl Background {
             }
         }
         // The leaders of a deleted topic may stop before they have swept its segments.
-        let is_deleted = |id| new.topic_by_id(id).is_none();
         if !Arc::ptr_eq(&old.topics, &new.topics)
-            && old.topics_by_id.keys().copied().any(is_deleted)
+            && old.topics_by_id.keys().any(|id| new.topic_by_id(*id).is_none())
         {
             self.schedule_sweep();
         }

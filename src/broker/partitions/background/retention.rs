@@ -226,7 +226,9 @@ impl Background {
     }
 
     pub(super) fn queue_for_tiering(&self, partition: &Arc<Partition>) {
-        if let Some(tiering) = self.tiering.as_ref().filter(|_| partition.needs_tiering()) {
+        if let Some(tiering) = self.tiering.as_ref()
+            && partition.needs_tiering()
+        {
             tiering.add(Task::Partition(Arc::clone(partition)));
         }
     }

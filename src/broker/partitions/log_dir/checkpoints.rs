@@ -129,8 +129,8 @@ impl LogDir {
         kind: Checkpoint,
         partition: &TopicPartition,
     ) -> Option<Offset> {
-        let entry = self.checkpoint_at_startup(kind).get(partition).copied();
-        entry.filter(|_| !self.stale.is_hidden(partition))
+        let entry = self.checkpoint_at_startup(kind).get(partition).copied()?;
+        (!self.stale.is_hidden(partition)).then_some(entry)
     }
 
     /// Returns the highest offset in a partition's checkpoint entries at startup.
@@ -179,7 +179,6 @@ impl LogDir {
         }
     }
 
-    /// Includes a future log in subsequent checkpoints.
     pub fn add_future_log(&self, partition: &TopicPartition, offsets: FutureLogOffsets) {
         self.future_logs.lock().insert(partition.clone(), offsets);
     }
@@ -190,7 +189,6 @@ impl LogDir {
         self.future_logs.lock().remove(partition);
     }
 
-    /// Returns the entries of all future logs for one checkpoint.
     pub fn future_log_entries(&self, kind: Checkpoint) -> Vec<(TopicPartition, Offset)> {
         let future_logs = self.future_logs.lock();
         let values =

@@ -9,7 +9,6 @@ use super::LogDir;
 /// again until that work has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryEvent {
-    /// An offset that is stored in a checkpoint has changed.
     OffsetsChanged,
     /// The checkpoint files contain entries of deleted topics.
     HasStaleEntries,
@@ -19,7 +18,6 @@ pub enum DirectoryEvent {
     SpaceIsShort,
 }
 
-/// Receives the events of a log directory.
 pub trait DirectoryListener: Debug + Send + Sync {
     /// May be called on an async thread with a partition's lock held, so it must not block.
     fn on_event(&self, directory: &Arc<LogDir>, event: DirectoryEvent);

@@ -52,7 +52,7 @@ impl StoredLogStarts {
         let mut corrections = Vec::new();
         for name in directory.partitions() {
             // A lost checkpoint has been reported as a whole.
-            if let Some(checkpoint) = checkpoint.as_ref().filter(|_| is_complete) {
+            if is_complete && let Some(checkpoint) = checkpoint.as_ref() {
                 let found = LogStartCorrection::between(name, checkpoint, &offsets, was_closed);
                 corrections.extend(found.inspect(|found| found.report(&context.health)));
             }
@@ -117,11 +117,13 @@ impl LogDir {
 
     /// Must precede the write of Kafka's checkpoint. Blocks.
     pub(super) fn write_log_start_copy(&self, offsets: &OffsetCheckpoint) -> io::Result<()> {
-        let entry = |(name, offset): (&TopicPartition, &Offset)| {
-            (name.clone(), (self.manifest.topic_of(name).unwrap_or(Uuid::ZERO), *offset))
-        };
-        let plausible = offsets.iter().filter(|(name, offset)| !self.is_beyond_log(name, **offset));
-        let entries: BTreeMap<_, _> = plausible.map(entry).collect();
+        let mut entries = BTreeMap::new();
+        for (name, offset) in offsets {
+            if !self.is_beyond_log(name, *offset) {
+                let topic_id = self.manifest.topic_of(name).unwrap_or(Uuid::ZERO);
+                entries.insert(name.clone(), (topic_id, *offset));
+            }
+        }
         let is_complete = entries.len() == offsets.len();
         let broker_epoch = is_complete.then(|| self.failures.metadata.broker_epoch());
         LogStarts { broker_epoch, entries }.write(self.env.files.as_ref(), &self.path)

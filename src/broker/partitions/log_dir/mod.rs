@@ -198,7 +198,6 @@ impl LogDir {
         &self.path
     }
 
-    /// Returns the `directory.id`.
     pub fn id(&self) -> DirectoryId {
         self.id
     }
@@ -383,7 +382,10 @@ impl LogDir {
     pub fn close(&self, mark: Option<CleanShutdown>) -> io::Result<()> {
         self.freeze_start_mark();
         let Some(directory) = self.files.lock().take() else { return Ok(()) };
-        let Some(mark) = mark.filter(|_| !self.is_offline()) else { return Ok(()) };
+        let Some(mark) = mark else { return Ok(()) };
+        if self.is_offline() {
+            return Ok(());
+        }
         self.journal.close()?;
         if self.new_logs.is_some() {
             highwater_storage::new_logs::remove(self.env.files.as_ref(), &self.path)?;

@@ -13,17 +13,14 @@ use super::Partition;
 pub enum PartitionEvent {
     /// The first batch since the last sync was appended, and it needs no immediate sync.
     Appended,
-    /// The active segment was rolled.
     Rolled,
     /// The partition must be synced now. Not emitted again until the sync work has been taken.
     SyncRequested,
     /// The log's files must be synced so that they can be closed. No response waits for that.
     ClosingSyncRequested,
-    /// The synced offset has advanced.
     Synced,
     /// The sync that retention was waiting for has completed.
     RetentionUnblocked,
-    /// The last stable offset has advanced.
     LastStableOffsetAdvanced,
     /// The log may need cleaning, for example because it was opened or its config changed.
     CleaningCheckRequested,
@@ -34,14 +31,15 @@ pub enum PartitionEvent {
     /// The log is held for firings of which no schedule partition has a lease.
     HoldUnclaimed,
     /// The log has opened files, and holds at least this many file descriptors.
-    Active { descriptors: usize },
+    Active {
+        descriptors: usize,
+    },
     /// The log has closed its files, or will never use them again.
     Idle,
     /// An operation on the log failed because the process is out of file descriptors.
     OutOfDescriptors,
 }
 
-/// Receives the events of all partitions.
 pub trait PartitionListener: Debug + Send + Sync {
     /// May be called on an async thread with the partition's lock held, so it must neither block
     /// nor take that lock.

@@ -17,7 +17,6 @@ pub struct SessionChanges(Mutex<Pending>);
 
 #[derive(Debug, Default)]
 struct Pending {
-    /// The positions of the changed partitions in the session.
     positions: Vec<u32>,
     fetch: Option<Arc<DelayedFetch>>,
 }
@@ -90,10 +89,10 @@ impl Drop for Watch {
     fn drop(&mut self) {
         let Watcher { changes, position } = &self.watcher;
         let mut listed = self.watchers.0.lock();
-        let is_own = |(other, _): &(Watcher, bool)| {
+        let own = listed.iter().position(|(other, _)| {
             Arc::ptr_eq(&other.changes, changes) && other.position == *position
-        };
-        if let Some(index) = listed.iter().position(is_own) {
+        });
+        if let Some(index) = own {
             listed.swap_remove(index);
         }
     }

@@ -15,7 +15,6 @@ use super::index_queries::IndexQueries;
 pub(super) struct Holds {
     /// The reason and first offset of each [`Hold`].
     taken: Vec<(HoldReason, Offset)>,
-    /// The holds for firings.
     leases: FiringLeases,
     schedule: Option<ScheduleProgress>,
     queries: IndexQueries,
@@ -28,7 +27,6 @@ pub struct ScheduleProgress {
     pub replayed: Offset,
     /// The first offset that is pending or may become so.
     pub first_needed: Offset,
-    /// The number of pending records.
     pub pending: usize,
 }
 
@@ -66,18 +64,18 @@ impl Partition {
 
     /// For each cause of a hold, its name and the number of offsets that it keeps.
     pub fn held_offsets(&self) -> [(&'static str, u64); 4] {
-        let count = |first: Option<Offset>| {
-            first.map_or(0, |first| {
-                let view = self.view();
-                u64::try_from(view.log_end.get() - first.max(view.log_start).get()).unwrap_or(0)
-            })
-        };
         [
-            ("pending", count(self.first_pending())),
-            ("firing", count(self.first_leased())),
-            ("dead_letter", count(self.first_dead_letter())),
-            ("redelivery", count(self.first_held_for(HoldReason::Redelivery))),
+            ("pending", self.count_offsets_from(self.first_pending())),
+            ("firing", self.count_offsets_from(self.first_leased())),
+            ("dead_letter", self.count_offsets_from(self.first_dead_letter())),
+            ("redelivery", self.count_offsets_from(self.first_held_for(HoldReason::Redelivery))),
         ]
+    }
+
+    fn count_offsets_from(&self, first: Option<Offset>) -> u64 {
+        let Some(first) = first else { return 0 };
+        let view = self.view();
+        u64::try_from(view.log_end.get() - first.max(view.log_start).get()).unwrap_or(0)
     }
 
     fn first_dead_letter(&self) -> Option<Offset> {

@@ -26,7 +26,6 @@ pub(super) struct JournalState {
     /// Every append below this offset is staged, or is part of a log sync that the partition's
     /// sync thread has taken.
     covered_offset: Offset,
-    /// The end offset of the last staged batch.
     staged_offset: Offset,
     /// Bytes staged since the last write-back.
     staged_bytes: u64,

@@ -254,7 +254,6 @@ impl Partition {
         self.directory().path().join(self.name().to_string())
     }
 
-    /// Returns the partition's slot in its topic.
     pub fn slot(&self) -> &Slot {
         &self.slot
     }
@@ -308,7 +307,6 @@ impl Partition {
             || self.directory().is_offline()
     }
 
-    /// Returns the purgatory of fetches that wait for this partition.
     pub fn purgatory(&self) -> &FetchPurgatory {
         self.slot.purgatory()
     }
@@ -329,7 +327,6 @@ impl Partition {
         self.adopted_at_ms.store(time.get(), Ordering::Relaxed);
     }
 
-    /// Returns the cleaner's state for this partition.
     pub fn cleaning(&self) -> &CleaningState {
         &self.cleaning
     }

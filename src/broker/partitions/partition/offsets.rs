@@ -23,7 +23,6 @@ use super::{Appender, Partition, PartitionEvent};
 /// A consistent snapshot of a partition's offsets (Kafka's `LogOffsetSnapshot`).
 #[derive(Clone, Debug)]
 pub struct OffsetSnapshot {
-    /// The log view to which the offsets refer.
     pub view: Arc<LogView>,
     /// The exclusive upper bound for read_uncommitted consumers; never above the view's log end
     /// offset.

@@ -28,7 +28,6 @@ pub struct TopicPartitions {
     pub name: TopicName,
     policy: ArcSwap<TopicPolicy>,
     slots: RwLock<Vec<Arc<Slot>>>,
-    /// Receives the events of the open partitions.
     pub(super) listener: Arc<dyn PartitionListener>,
     pub delivery_context: Arc<DeliveryContext>,
 }
@@ -36,7 +35,6 @@ pub struct TopicPartitions {
 /// A topic's config, and the validation rules derived from it.
 #[derive(Debug)]
 pub struct TopicPolicy {
-    /// The effective topic config.
     pub settings: Arc<TopicSettings>,
     /// The rules that produced batches must satisfy.
     pub rules: BatchRules,
@@ -100,13 +98,11 @@ pub struct SlotState {
     pub directory: Option<Arc<LogDir>>,
     /// The topic was deleted, so the log must not be opened again.
     pub removed: bool,
-    /// A failure to open the log has been logged.
     pub failure_logged: bool,
     /// The log is being created in `directory`, and the last attempt failed.
     pub(crate) is_being_created: bool,
     /// The damaged file and the reason. The log is not scanned again until a restart.
     pub damage: Option<(PathBuf, String)>,
-    /// Another attempt to open the log is scheduled.
     pub(crate) reopen_is_scheduled: bool,
 }
 
@@ -170,7 +166,6 @@ impl TopicPartitions {
         self.slots.read().clone()
     }
 
-    /// Returns the partition if it is open.
     pub fn open_partition(&self, index: PartitionIndex) -> Option<Arc<Partition>> {
         let index = usize::try_from(index.get()).ok()?;
         self.slots.read().get(index)?.partition()
@@ -212,7 +207,6 @@ impl Slot {
         }
     }
 
-    /// Returns the partition if it is open.
     pub fn partition(&self) -> Option<Arc<Partition>> {
         self.open.load_full()
     }

@@ -97,7 +97,6 @@ impl ClosedPartition {
 
 /// The size and start of a log that is not open.
 impl super::ClosedPartition {
-    /// Returns the log start offset that the previous run checkpointed.
     pub fn checkpointed_log_start_offset(&self) -> Offset {
         let log_dir = self.registry.placement.found(&self.topic.name, self.slot.index);
         let entry = log_dir

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use highwater_config::BrokerSettings;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
 use highwater_log::tiering::update_outdated_copy;
-use highwater_log::{ActiveProducer, AppendError, Log, OpenError, Origin, build_marker};
+use highwater_log::{AppendError, Log, OpenError, Origin, build_marker};
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, warn};
 use highwater_storage::OpenDirectoryError;
@@ -130,12 +130,12 @@ impl ClosedPartition {
             return Ok(());
         }
         let view = log.view();
-        let query = |producer: &ActiveProducer| {
+        let mut queries = Vec::with_capacity(open.len());
+        for producer in &open {
             let start = producer.transaction_start.unwrap_or(view.log_end);
             let previous_marker = view.search_previous_marker(producer.id, start)?;
-            Ok(OutcomeQuery { previous_marker, ..query_for(self.name(), producer) })
-        };
-        let queries = open.iter().map(query).collect::<io::Result<Vec<_>>>()?;
+            queries.push(OutcomeQuery { previous_marker, ..query_for(self.name(), producer) });
+        }
         for (producer, recorded) in open.iter().zip(self.registry.read_outcomes(&queries)) {
             match recorded {
                 Some(RecordedOutcome::Ended(outcome)) => {

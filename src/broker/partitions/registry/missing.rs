@@ -14,6 +14,7 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_log::moving::PARTITION_METADATA;
 use highwater_log::repair::cover_up_to;
 use highwater_log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
+use highwater_metadata::Image;
 use highwater_observe::info;
 use highwater_records::format::partition_metadata;
 use highwater_storage::journal::held;
@@ -52,7 +53,6 @@ const COVERED_OFFSETS_MAX: i64 = 1 << 40;
 pub struct MissingLog {
     pub name: TopicPartition,
     pub topic_id: TopicId,
-    /// The path of the partition directory.
     pub path: PathBuf,
     pub cause: MissingCause,
     /// The highest offset in a checkpoint or in the name of a remaining file. After a crash, the
@@ -109,30 +109,38 @@ impl PartitionRegistry {
     /// Returns all partitions whose log is missing, ordered by name. Blocks.
     pub fn missing_logs(&self) -> Vec<MissingLog> {
         let image = self.metadata.image();
-        let missing = |(name, directory): (TopicPartition, Arc<LogDir>)| {
-            let topic_id = image.topic(name.topic.as_str())?.id;
-            let path = directory.path().join(name.to_string());
-            let cause = self.find_missing(&directory, &name, topic_id).ok()?.or_else(|| {
-                let other = topic_id_in(directory.env().files.as_ref(), &path).ok()??;
-                let is_replaced = other != topic_id && self.is_recorded(&name, topic_id);
-                is_replaced.then_some(MissingCause::Replaced(other))
-            })?;
-            let named = highest_named_offset(directory.env().files.as_ref(), &path);
-            let listed = directory.evidence(topic_id, &name).segments.pop();
-            let named = listed.map_or(named, |last| last.base_offset.max(named));
-            Some(MissingLog {
-                known_end: directory.highest_checkpointed_offset(&name).max(named),
-                name,
-                topic_id,
-                path,
-                cause,
-            })
-        };
-        let mut all: Vec<_> =
-            self.placement.stored_partitions().into_iter().filter_map(missing).collect();
+        let stored = self.placement.stored_partitions().into_iter();
+        let mut all: Vec<_> = stored
+            .filter_map(|(name, directory)| self.describe_if_missing(&image, name, &directory))
+            .collect();
         all.extend(self.logs_of_lost_directories(&image));
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
+    }
+
+    fn describe_if_missing(
+        &self,
+        image: &Image,
+        name: TopicPartition,
+        directory: &Arc<LogDir>,
+    ) -> Option<MissingLog> {
+        let topic_id = image.topic(name.topic.as_str())?.id;
+        let path = directory.path().join(name.to_string());
+        let cause = self.find_missing(directory, &name, topic_id).ok()?.or_else(|| {
+            let other = topic_id_in(directory.env().files.as_ref(), &path).ok()??;
+            let is_replaced = other != topic_id && self.is_recorded(&name, topic_id);
+            is_replaced.then_some(MissingCause::Replaced(other))
+        })?;
+        let named = highest_named_offset(directory.env().files.as_ref(), &path);
+        let listed = directory.evidence(topic_id, &name).segments.pop();
+        let named = listed.map_or(named, |last| last.base_offset.max(named));
+        Some(MissingLog {
+            known_end: directory.highest_checkpointed_offset(&name).max(named),
+            name,
+            topic_id,
+            path,
+            cause,
+        })
     }
 
     /// Reports the partitions that cannot be served, as far as that is known without opening their

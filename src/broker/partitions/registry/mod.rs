@@ -119,14 +119,12 @@ pub struct NewRegistry {
     /// The log directories and the partitions found in them.
     pub placement: Placement,
     pub scheduler: Arc<Scheduler>,
-    /// Receives the events of all partitions.
     pub listener: Arc<dyn PartitionListener>,
     pub delivery_context: Arc<DeliveryContext>,
     /// The memory for the tail caches of all logs.
     pub tail_pool: Arc<TailPool>,
     /// The static config.
     pub settings: Arc<BrokerSettings>,
-    /// The effective config.
     pub dynamic_config: Arc<DynamicConfig>,
     pub budget: Arc<ByteBudget>,
     /// Where offline partitions are reported.
@@ -137,7 +135,6 @@ pub struct NewRegistry {
 /// The result of looking up a partition.
 #[derive(Clone, Debug)]
 pub enum Lookup {
-    /// The log is open.
     Open(Arc<Partition>),
     /// Its log must be opened first, with [`ClosedPartition::ensure_open`] on a blocking thread.
     Closed(ClosedPartition),
@@ -259,7 +256,6 @@ impl PartitionRegistry {
         self.tail_pool.trim();
     }
 
-    /// Returns the memory accounting of the producer state of all logs.
     pub fn producer_memory(&self) -> &Arc<highwater_log::ProducerMemory> {
         self.tail_pool.producer_memory()
     }
@@ -361,13 +357,15 @@ impl PartitionRegistry {
             return Vec::new();
         }
         let image = self.metadata.image();
-        let closed = |name: &TopicPartition| match self
-            .find_replica(image.topic(name.topic.as_str())?, name.partition)
-        {
-            Lookup::Closed(closed) => Some(closed),
-            Lookup::Open(_) | Lookup::Unknown => None,
-        };
-        self.found_in(directory).iter().filter_map(closed).collect()
+        let mut unopened = Vec::new();
+        for name in &self.found_in(directory) {
+            if let Some(topic) = image.topic(name.topic.as_str())
+                && let Lookup::Closed(closed) = self.find_replica(topic, name.partition)
+            {
+                unopened.push(closed);
+            }
+        }
+        unopened
     }
 
     /// Returns every topic used since startup.
@@ -407,15 +405,18 @@ impl PartitionRegistry {
 
     /// Returns the topics in use that differ between two images.
     pub(crate) fn changed_topics(&self, old: &Image, new: &Image) -> Vec<Arc<Topic>> {
-        let changed = |partitions: Arc<TopicPartitions>| {
+        let mut changed = Vec::new();
+        for partitions in self.topics() {
             let before = old.topic_by_id(partitions.id);
             let after = new.topic_by_id(partitions.id);
             let resource = ConfigResource::Topic(partitions.name.clone());
             let is_same = before.map(Arc::as_ptr) == after.map(Arc::as_ptr)
                 && old.configs.get(&resource) == new.configs.get(&resource);
-            after.or(before).filter(|_| !is_same).cloned()
-        };
-        self.topics().into_iter().filter_map(changed).collect()
+            if !is_same {
+                changed.extend(after.or(before).cloned());
+            }
+        }
+        changed
     }
 
     /// Like [`Self::apply_image`], for these topics only. Blocks.
@@ -449,7 +450,6 @@ impl PartitionRegistry {
         self.checked_for_cleaning.lock().remove(name);
     }
 
-    /// Returns the effective config of the log cleaner.
     pub fn cleaner_settings(&self) -> CleanerSettings {
         self.dynamic_config.get().cleaner
     }
@@ -469,7 +469,7 @@ impl PartitionRegistry {
         // A coordinator's log is always delivered as it is.
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
-        let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
+        let schemas = if is_ordinary { SchemaValidation::of(&overrides) } else { None };
         let now = self.delivery_context.clock.expiry_time();
         let valid_until = adjust_for_lowered_delay(&overrides, &mut settings, now);
         let is_read_only = mirror::is_read_only(&overrides);

@@ -344,8 +344,8 @@ impl ClosedPartition {
 
     /// Appends would take the offsets of acknowledged batches that are still to be replayed.
     pub(super) fn check_no_held_batches(&self, log_dir: &LogDir) -> Result<(), OpenError> {
-        let is_held = |other: &Arc<LogDir>| other.has_held_batches(self.topic.id, self.slot.index);
-        if !self.registry.directories().iter().any(is_held) {
+        let mut directories = self.registry.directories().iter();
+        if !directories.any(|other| other.has_held_batches(self.topic.id, self.slot.index)) {
             return Ok(());
         }
         let reason = "the log was missing or inaccessible, or the disk was full, when the journal \

@@ -50,16 +50,15 @@ impl PartitionRegistry {
             return;
         }
         let chunk_len = lookups.len().div_ceil(self.open_parallelism()).max(1);
-        let open = |chunk: &[Lookup]| {
+        let mut tasks = Vec::new();
+        for chunk in lookups.chunks(chunk_len) {
             let chunk = chunk.to_vec();
-            env::spawn_blocking(move || {
-                chunk
-                    .iter()
-                    .filter_map(Lookup::get_or_open)
-                    .for_each(|get_or_open| then(&get_or_open));
-            })
-        };
-        let tasks: Vec<_> = lookups.chunks(chunk_len).map(open).collect();
+            tasks.push(env::spawn_blocking(move || {
+                for partition in chunk.iter().filter_map(Lookup::get_or_open) {
+                    then(&partition);
+                }
+            }));
+        }
         for task in tasks {
             // Blocking work is cancelled only when the runtime shuts down.
             if let Err(Ok(panic)) = task.await.map_err(JoinError::try_into_panic) {

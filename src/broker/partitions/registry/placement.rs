@@ -88,14 +88,13 @@ impl Placement {
 
     /// Returns the online directories, each with the number of its partitions.
     pub(super) fn loads(&self) -> impl Iterator<Item = (&Arc<LogDir>, usize)> {
-        let held = |directory: &Arc<LogDir>| {
-            self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
-        };
         let online = self.directories.iter().filter(|directory| !directory.is_offline());
-        online.map(move |directory| (directory, held(directory)))
+        online.map(move |directory| {
+            let held = self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory));
+            (directory, held.count())
+        })
     }
 
-    /// Records that a partition is now stored in `to`.
     pub fn moved(&self, partition: &TopicPartition, to: &Arc<LogDir>) {
         self.found.insert(partition.clone(), Arc::clone(to));
     }

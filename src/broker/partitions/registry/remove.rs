@@ -41,12 +41,14 @@ impl PartitionRegistry {
     /// Like [`Self::remove`], for partitions of a topic that has not been used since startup.
     /// Blocks.
     pub(super) fn remove_unused(&self, topic: TopicId, names: Vec<TopicPartition>) {
-        let log = |name: TopicPartition| {
-            let directory = self.placement.found(&name.topic, name.partition)?;
+        let mut logs = Vec::new();
+        for name in names {
+            let Some(directory) = self.placement.found(&name.topic, name.partition) else {
+                continue;
+            };
             self.forget(&name);
-            Some(DeletedLog { name, directory, partition: None })
-        };
-        let logs: Vec<_> = names.into_iter().filter_map(log).collect();
+            logs.push(DeletedLog { name, directory, partition: None });
+        }
         self.schedule_deletion(topic, &logs, self.settings.topic_defaults.file_delete_delay_ms);
     }
 
@@ -155,10 +157,6 @@ fn erase_journaled(directory: &Arc<LogDir>, topic: TopicId, name: &TopicPartitio
 /// Removes a `-delete` directory. For a symbolic link, this removes the log's files and the link,
 /// but keeps the target directory, which may be a mount point, and any other files in it. Blocks.
 pub(crate) fn remove_deleted_directory(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
-    let ignore_missing = |result: io::Result<()>| match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    };
     if let Some(target) = files.link_target(path)? {
         // `t-0.<id>-delete` was `t-0`, and an operator may have linked that name to the same target
         // again.
@@ -171,4 +169,11 @@ pub(crate) fn remove_deleted_directory(files: &dyn FileSystem, path: &Path) -> i
         }
     }
     ignore_missing(files.remove_dir_all(path))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }

@@ -11,7 +11,6 @@ use highwater_storage::manifest::Manifest;
 use highwater_types::{Offset, TopicId, TopicPartition};
 
 use super::PartitionRegistry;
-use crate::log_dir::LogDir;
 
 /// The directory of one partition, and the rules by which its recovery detects corruption.
 #[derive(Debug)]
@@ -34,12 +33,13 @@ impl PartitionRegistry {
                 manifests.insert(directory.path(), manifest);
             }
         }
-        let stored = |(name, directory): (TopicPartition, Arc<LogDir>)| {
-            let topic = image.topic(name.topic.as_str())?;
+        let mut all = Vec::new();
+        for (name, directory) in self.placement.stored_partitions() {
+            let Some(topic) = image.topic(name.topic.as_str()) else { continue };
             let path = directory.path().join(name.to_string());
             let is_missing = matches!(self.find_missing(&directory, &name, topic.id), Ok(Some(_)));
             if is_missing || !is_log_of(directory.env().files.as_ref(), &path, topic.id) {
-                return None;
+                continue;
             }
             let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);
             let mut evidence = directory.evidence(topic.id, &name);
@@ -56,11 +56,10 @@ impl PartitionRegistry {
                 directory.log_start_checkpoint(),
                 entry(Checkpoint::Cleaner),
             );
-            let rules = rules.in_leader_epoch(topic.partition(name.partition)?.leader_epoch);
-            Some(StoredLog { name, topic_id: topic.id, path, rules })
-        };
-        let mut all: Vec<_> =
-            self.placement.stored_partitions().into_iter().filter_map(stored).collect();
+            let Some(state) = topic.partition(name.partition) else { continue };
+            let rules = rules.in_leader_epoch(state.leader_epoch);
+            all.push(StoredLog { name, topic_id: topic.id, path, rules });
+        }
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }

@@ -140,8 +140,11 @@ impl PartitionRegistry {
                 }
             }
         }
-        let is_final = |found: &_| has_read_all || *found != RecordedOutcome::UnknownProducer;
-        found.into_iter().map(|found| Some(found).filter(is_final)).collect()
+        let outcomes = found.into_iter().map(|found| {
+            let is_final = has_read_all || found != RecordedOutcome::UnknownProducer;
+            is_final.then_some(found)
+        });
+        outcomes.collect()
     }
 
     /// Loading the shard reports why its log cannot be read.
@@ -185,13 +188,13 @@ fn search_log(view: &LogView, queries: &[OutcomeQuery]) -> io::Result<Vec<Record
         }
     })?;
     // A record that cannot be decoded may be the one that is looked for.
-    let finish = |search: &OutcomeSearch| match search.finish() {
+    let outcomes = searches.iter().map(|search| match search.finish() {
         RecordedOutcome::NeverEnded | RecordedOutcome::UnknownProducer if has_invalid => {
             RecordedOutcome::InDoubt
         }
         found => found,
-    };
-    Ok(searches.iter().map(finish).collect())
+    });
+    Ok(outcomes.collect())
 }
 
 pub fn by_producer(queries: &[OutcomeQuery]) -> HashMap<ProducerId, Vec<usize>> {

@@ -24,7 +24,8 @@ impl PartitionRegistry {
         let mut ids = ids.to_vec();
         ids.retain(|id| image.topic_by_id(*id).is_none());
         let has_removed = ids.iter().any(|id| image.removed_topics.contains(id));
-        if let Some(storage) = self.remote_storage().filter(|_| has_removed)
+        if has_removed
+            && let Some(storage) = self.remote_storage()
             && let Err(error) = delete_unknown_topics(storage, |id| !ids.contains(&id))
         {
             warn!(%error, "cannot delete the objects of a deleted topic before it is mirrored again; they are kept until its next deletion");

@@ -79,8 +79,12 @@ fn sync_in_steps(directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
 fn sync_step(pool: &mut SyncPool, directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
     let mut partitions: Vec<_> = partitions.iter().collect();
     let _locks = Partition::lock_syncs(&mut partitions);
-    let take = |partition| Some((partition, Partition::take_for_checkpoint(partition, directory)?));
-    let taken: Vec<_> = partitions.iter().copied().filter_map(take).collect();
+    let mut taken = Vec::new();
+    for &partition in &partitions {
+        if let Some(sync) = Partition::take_for_checkpoint(partition, directory) {
+            taken.push((partition, sync));
+        }
+    }
     taken.iter().flat_map(|(_, taken)| &taken.work.files).for_each(|file| file.begin_sync());
     sync_logs(pool, taken);
     let deferred = partitions.iter().filter(|partition| partition.sync_retries() > 0);

@@ -40,7 +40,9 @@ pub(super) fn sync_group(
             None => others.push(partition),
         }
     }
-    if let Some(directory) = directory.filter(|_| !journaled.is_empty()) {
+    if let Some(directory) = directory
+        && !journaled.is_empty()
+    {
         let bytes = commit_journal(&directory, &journaled);
         // Twice the rate of the commits keeps up, and spreads out logs that are due together.
         let count = 1 + (2 * bytes / WRITE_BACK_BYTES) as usize;
@@ -49,8 +51,13 @@ pub(super) fn sync_group(
         files.for_each(|file| write_back.start(file));
     }
     let _locks = Partition::lock_syncs(&mut others);
-    let take = |partition| Some((partition, Partition::take_sync(partition, directory_id)?));
-    sync_logs(pool, others.iter().copied().filter_map(take).collect());
+    let mut taken = Vec::new();
+    for &partition in &others {
+        if let Some(sync) = Partition::take_sync(partition, directory_id) {
+            taken.push((partition, sync));
+        }
+    }
+    sync_logs(pool, taken);
 }
 
 /// Returns the bytes written to the journal.
@@ -95,7 +102,9 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
     failed.retain(|failed| !was_renamed(&taken[failed.work], &failed.error));
     let mut deferred: BTreeSet<usize> =
         failed.extract_if(.., |failed| failed.is_retriable()).map(|failed| failed.work).collect();
-    if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
+    if let Some(appends) = manifest
+        && failed.is_empty()
+    {
         directory.manifest().mark_synced(&appends);
     }
     // A path error fails only the partition that it concerns. That does not hold for a file: the
@@ -129,14 +138,14 @@ pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
 /// Returns the indexes of the new logs that are to be listed. One that has failed is among them, so
 /// that it stays offline after a restart.
 fn synced_new_logs(taken: &[TakenLog<'_>], deferred: &BTreeSet<usize>) -> Vec<usize> {
-    let is_synced = |work: &usize| {
+    let synced = (0..taken.len()).filter(|work| {
         let (partition, taken) = &taken[*work];
         taken.new_log.is_some()
             && !deferred.contains(work)
             && !partition.is_retired()
             && Arc::ptr_eq(&partition.directory(), &taken.directory)
-    };
-    (0..taken.len()).filter(is_synced).collect()
+    });
+    synced.collect()
 }
 
 /// Returns true if the error only means that the partition directory was renamed: by a topic

@@ -66,7 +66,6 @@ impl SyncThreads {
         self.directories.push(queues);
     }
 
-    /// Returns the queues of a log directory.
     pub fn of(&self, directory: DirectoryId) -> &SyncQueues {
         let found = self.directories.iter().find(|queues| queues.clients.directory_id == directory);
         found.expect("every log directory in use has sync threads")

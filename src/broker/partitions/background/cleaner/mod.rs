@@ -84,7 +84,6 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Queues a partition for a check.
     pub fn add(&self, partition: Arc<Partition>) {
         self.queue.add([partition]);
     }
@@ -176,7 +175,6 @@ impl CleaningQueue {
         }
     }
 
-    /// Waits for `timeout`, or until the queue is closing.
     fn wait_unless_closing(&self, timeout: std::time::Duration) {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, |state| !state.closing, timeout);

@@ -62,7 +62,6 @@ impl CleanerShared {
         }
     }
 
-    /// Returns the effective cleaner config.
     pub fn settings(&self) -> CleanerSettings {
         self.registry.cleaner_settings()
     }

@@ -41,7 +41,6 @@ pub struct Move {
     name: TopicPartition,
     topic: TopicId,
     to: Arc<LogDir>,
-    /// The `-future` directory.
     future: PathBuf,
     stopped: AtomicBool,
     /// The move was stopped by a cancellation rather than by shutdown.
@@ -73,12 +72,10 @@ impl Move {
         })
     }
 
-    /// Returns the partition being moved.
     pub fn name(&self) -> &TopicPartition {
         &self.name
     }
 
-    /// Returns the target log directory.
     pub fn to(&self) -> &Arc<LogDir> {
         &self.to
     }
@@ -166,7 +163,6 @@ impl Moves {
         Ok(())
     }
 
-    /// Returns the move of a partition, if there is one.
     pub fn of(&self, name: &TopicPartition) -> Option<Arc<Move>> {
         self.state.lock().moves.get(name).cloned()
     }
@@ -177,7 +173,6 @@ impl Moves {
         self.move_ended.wait_while(&mut state, |state| state.moves.contains_key(name));
     }
 
-    /// Returns all running and queued moves.
     pub fn all(&self) -> Vec<Arc<Move>> {
         self.state.lock().moves.values().cloned().collect()
     }

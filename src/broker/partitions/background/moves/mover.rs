@@ -248,8 +248,9 @@ impl Moves {
         drop(slot);
         // All writes must succeed, because the files may still hold entries of a deleted topic with
         // this name.
-        let write = |kind| self.shared.registry.write_checkpoint(&job.to, kind);
-        CHECKPOINTS.into_iter().try_for_each(write).map_err(CopyError::from_target)?;
+        for kind in CHECKPOINTS {
+            self.shared.registry.write_checkpoint(&job.to, kind).map_err(CopyError::from_target)?;
+        }
         Ok(incoming)
     }
 

@@ -59,7 +59,6 @@ struct Worker {
     health: Arc<Health>,
     queue: Arc<TaskQueue>,
     merges: TaskQueue,
-    /// The retry of a sweep is scheduled.
     is_sweep_deferred: AtomicBool,
     failure_log: LogInterval<10>,
 }
