@@ -102,7 +102,6 @@ impl Firing {
 #[derive(Debug)]
 pub(super) struct Appends {
     pub(super) partition: Arc<Partition>,
-    /// The offset of each appended record.
     offsets: Vec<Offset>,
     failure: Option<String>,
 }

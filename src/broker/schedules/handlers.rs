@@ -133,11 +133,12 @@ fn search_firing(
         }
         io::Result::Ok(searched)
     };
-    let failed = |error: io::Error| SearchedFiring {
-        error: Some(error.to_string()),
-        ..SearchedFiring::default()
-    };
-    Step::later(async move { searched.await.unwrap_or_else(failed) })
+    Step::later(async move {
+        searched.await.unwrap_or_else(|error| SearchedFiring {
+            error: Some(error.to_string()),
+            ..SearchedFiring::default()
+        })
+    })
 }
 
 /// Blocks.
@@ -176,13 +177,13 @@ fn release_holds(
     _: BrokerId,
     request: ReleaseHolds,
 ) -> Step<Vec<bool>> {
-    let release = |LeasedHold { target, token }: &LeasedHold| {
+    let released = request.holds.iter().map(|LeasedHold { target, token }| {
         let found = schedules.partitions.find_by_id(target.topic_id, target.index);
         let Lookup::Open(partition) = found else { return false };
         partition.release_firing_hold(request.source, token);
         true
-    };
-    Step::Now(request.holds.iter().map(release).collect())
+    });
+    Step::Now(released.collect())
 }
 
 /// The schedule partition, if its scheduler on this broker has sent the request.

@@ -104,7 +104,6 @@ struct Mailbox {
     changed: Notify,
 }
 
-/// The log of a schedule partition that this broker leads.
 enum SourceLog {
     Open(Arc<Partition>),
     /// Nothing has been written to the partition.
@@ -190,13 +189,11 @@ impl Schedules {
 
     /// True while this node must fire the partition's records.
     fn is_responsible_for(&self, partition: &Partition) -> bool {
-        let is_led = || {
-            matches!(
-                self.partitions.find_by_id(partition.topic().id, partition.index()),
-                Lookup::Open(open) if task_key(&open) == task_key(partition)
-            )
-        };
-        partition.is_scheduling() && !self.shutdown.is_requested() && is_led()
+        if !partition.is_scheduling() || self.shutdown.is_requested() {
+            return false;
+        }
+        let led = self.partitions.find_by_id(partition.topic().id, partition.index());
+        matches!(led, Lookup::Open(open) if task_key(&open) == task_key(partition))
     }
 
     /// Removes the task of a partition, unless it has become necessary again. Deciding under the

@@ -50,10 +50,9 @@ pub fn has_pending_ids(schedules: &Schedules, topic: &Topic) -> Option<bool> {
     }
     let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
     let partitions = indexes.map(|index| PartitionRef { topic_id: topic.id, index });
-    let is_local = |partition: &PartitionRef| {
+    let (local, remote): (Vec<_>, Vec<_>) = partitions.partition(|partition| {
         topic.partition(partition.index).is_some_and(|state| schedules.router.leads(&image, state))
-    };
-    let (local, remote): (Vec<_>, Vec<_>) = partitions.partition(is_local);
+    });
     // An embedder may call this on an async thread, or without a runtime.
     let mut found: Vec<_> =
         local.into_iter().map(|partition| search(schedules, partition)).collect();
@@ -74,8 +73,8 @@ pub(super) fn find_pending_ids(
 ) -> Step<Vec<Option<PendingIds>>> {
     let schedules = Arc::clone(schedules);
     Step::later(off_thread(move || {
-        let find = |partition| search(&schedules, partition).map(|exist| PendingIds { exist });
-        request.partitions.into_iter().map(find).collect()
+        let found = request.partitions.into_iter().map(|partition| search(&schedules, partition));
+        found.map(|found| Some(PendingIds { exist: found? })).collect()
     }))
 }
 

@@ -59,7 +59,6 @@ pub(super) enum Next {
 pub(super) struct Scheduler {
     schedules: Arc<Schedules>,
     partition: Arc<Partition>,
-    /// The leader epoch in which the term began.
     leader_epoch: LeaderEpoch,
     term: Option<Term>,
     /// The result of a checkpoint, for the next step to install.
@@ -245,8 +244,11 @@ impl Scheduler {
         self.schedules.health.forget(self.subject());
         let is_deleted =
             self.schedules.metadata.image().topic_by_id(self.partition.topic().id).is_none();
-        let unneeded = self.leased.drain().filter(|_| is_deleted);
-        let unneeded = unneeded.map(|(target, token)| LeasedHold { target, token }).collect();
+        let mut unneeded = Vec::new();
+        if is_deleted {
+            unneeded
+                .extend(self.leased.drain().map(|(target, token)| LeasedHold { target, token }));
+        }
         *self = Self::new(Arc::clone(&self.schedules), Arc::clone(&self.partition));
         unneeded
     }
@@ -305,15 +307,19 @@ impl Scheduler {
     fn fire_due(&mut self, term: &mut Term, goal: Goal) -> io::Result<Next> {
         let context = &self.schedules.context;
         let last_append = term.index.last_append();
-        let resume = || ScheduleClock::resume(context, goal.clocks, term.saved, last_append);
-        let clock = *self.clock.get_or_insert_with(resume);
+        let clock = *self.clock.get_or_insert_with(|| {
+            ScheduleClock::resume(context, goal.clocks, term.saved, last_append)
+        });
         self.retry_blocked(&mut term.index, goal.clocks.monotonic, clock.now_ms());
-        let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
         // An outcome ends the newest intent of its target.
         let mut targets = HashSet::new();
-        let is_newest = |intent: &&Intent| targets.insert(partition_of(&intent.target));
-        let newest_first = term.index.intents().iter().rev();
-        let intents: Vec<_> = newest_first.filter(is_due).filter(is_newest).cloned().collect();
+        let mut intents = Vec::new();
+        for intent in term.index.intents().iter().rev() {
+            let is_due = !self.blocked.contains(intent.target.topic.as_str());
+            if is_due && targets.insert(partition_of(&intent.target)) {
+                intents.push(intent.clone());
+            }
+        }
         if !intents.is_empty() {
             // With a later goal, slow failures could take turns, and starve the other targets.
             term.goal = Some(goal);

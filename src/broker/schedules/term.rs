@@ -141,7 +141,7 @@ impl Term {
 
     /// The monotonic time by which the next checkpoint begins.
     pub(super) fn next_checkpoint(&self) -> Option<Duration> {
-        self.checkpoint_due.filter(|_| !self.is_checkpointing)
+        if self.is_checkpointing { None } else { self.checkpoint_due }
     }
 
     pub(super) fn begin_checkpoint_if_due(
