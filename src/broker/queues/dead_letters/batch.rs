@@ -58,7 +58,6 @@ struct Original<'a> {
 /// The offset after the records that were handled, and their dead letters if there are any.
 type Built = (Offset, Option<Vec<u8>>);
 
-/// A batch in progress.
 struct Progress<'a> {
     batch: Option<BatchBuilder>,
     commits: Commits<'a>,
@@ -202,8 +201,10 @@ impl Copy<'_> {
         let added = added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
         let uncommitted = original.filter(|original| original.is_uncommitted_copy);
         let headers = own.chain(added).chain(uncommitted.map(|_| UNCOMMITTED));
-        let copied = record.filter(|_| self.settings.copy_record);
-        let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
+        let (key, value) = match record {
+            Some(record) if self.settings.copy_record => (record.key, record.value),
+            _ => (None, None),
+        };
         batch.append_with_headers(self.now, key, value, headers);
     }
 
@@ -218,12 +219,8 @@ impl Copy<'_> {
 
     /// An upper bound on the size of a record's dead letter.
     fn letter_bytes(&self, record: &StoredRecord<'_>) -> usize {
-        const LENGTHS_BYTES_MAX: usize = 10;
-        let pair = |key: &[u8], value: Option<&[u8]>| {
-            LENGTHS_BYTES_MAX + key.len() + value.map_or(0, <[u8]>::len)
-        };
-        let headers: usize = record.headers().map(|(key, value)| pair(key, value)).sum();
-        let copied = pair(record.key.unwrap_or_default(), record.value);
+        let headers: usize = record.headers().map(|(key, value)| pair_bytes(key, value)).sum();
+        let copied = pair_bytes(record.key.unwrap_or_default(), record.value);
         self.added_bytes() + headers + if self.settings.copy_record { copied } else { 0 }
     }
 
@@ -249,4 +246,9 @@ impl Copy<'_> {
         warn!(?group, %partition, %offset, reason, "cannot copy a record; its dead letter only points to it");
         self.pointers(offset, offset.plus(1))
     }
+}
+
+fn pair_bytes(key: &[u8], value: Option<&[u8]>) -> usize {
+    const LENGTHS_BYTES_MAX: usize = 10;
+    LENGTHS_BYTES_MAX + key.len() + value.map_or(0, <[u8]>::len)
 }

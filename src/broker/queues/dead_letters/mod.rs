@@ -127,10 +127,9 @@ impl DeadLetter {
 
     fn remaining_records(&self) -> u64 {
         let from = self.remaining.start;
-        let length = |undeliverable: &Undeliverable| {
-            undeliverable.offsets.end.get() - undeliverable.offsets.start.max(from).get()
-        };
-        self.ranges.iter().map(|range| length(range).max(0).unsigned_abs()).sum()
+        let offsets = self.ranges.iter().map(|range| &range.offsets);
+        let lengths = offsets.map(|offsets| offsets.end.get() - offsets.start.max(from).get());
+        lengths.map(|length| length.max(0).unsigned_abs()).sum()
     }
 
     fn skip_to(&mut self, offset: Offset) {
@@ -317,7 +316,6 @@ impl DeadLetters {
         Some(self.open_source(letter)?.hold(HoldReason::DeadLetter, letter.remaining.start))
     }
 
-    /// Returns the source partition if its log is open.
     fn open_source(&self, letter: &DeadLetter) -> Option<Arc<Partition>> {
         let SharePartitionKey { topic_id, partition, .. } = letter.key;
         match self.context.partitions.find_by_id(topic_id, partition) {

@@ -91,7 +91,6 @@ pub struct Read {
     pub records: Vec<OwnedRecord>,
     /// The offset of the read itself if a delay or an open transaction hides its record.
     pub next_offset: Offset,
-    /// Memory reserved for the records.
     pub memory: Option<BytePermit>,
 }
 

@@ -8,7 +8,6 @@ use super::{Cause, Letter};
 /// A dead letter must meet all conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// The source topic.
     pub topic: Option<String>,
     pub cause: Option<Cause>,
     pub key: Option<String>,
@@ -40,17 +39,11 @@ impl Filter {
     pub fn matches(&self, partition: PartitionIndex, letter: &Letter) -> bool {
         let record = &letter.record;
         let value = record.value.as_deref().unwrap_or_default();
-        let has_header = |wanted: &String| {
-            record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
-                Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
-                None => name == wanted,
-            })
-        };
         self.may_match(partition, letter)
             && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
             && self.contains.as_ref().is_none_or(|text| contains(value, text))
             && self.text.as_ref().is_none_or(|text| shows(letter, text))
-            && self.header.as_ref().is_none_or(has_header)
+            && self.header.as_ref().is_none_or(|wanted| has_header(letter, wanted))
     }
 
     /// The stored form, in the id of a redrive's consumer group. Empty without conditions.
@@ -94,6 +87,14 @@ fn shows(letter: &Letter, text: &str) -> bool {
 
 fn contains(bytes: &[u8], text: &str) -> bool {
     text.is_empty() || bytes.windows(text.len()).any(|part| part == text.as_bytes())
+}
+
+/// `wanted` is `name` or `name=value`.
+fn has_header(letter: &Letter, wanted: &str) -> bool {
+    letter.record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
+        Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
+        None => name == wanted,
+    })
 }
 
 #[cfg(test)]

@@ -117,13 +117,7 @@ pub(super) struct Remaining(pub(super) BTreeMap<PartitionIndex, Range<Offset>>);
 
 impl Remaining {
     pub(super) fn parse(cursor: &str) -> Result<Self, Refusal> {
-        let entry = |text: &str| {
-            let (partition, range) = text.split_once(':')?;
-            let (start, end) = range.split_once('-')?;
-            let offset = |text: &str| text.parse().ok().map(Offset::new);
-            Some((PartitionIndex::new(partition.parse().ok()?), offset(start)?..offset(end)?))
-        };
-        let entries = cursor.split(',').map(entry).collect::<Option<_>>();
+        let entries = cursor.split(',').map(parse_cursor_entry).collect::<Option<_>>();
         entries.map(Self).ok_or(Refusal::InvalidCursor)
     }
 
@@ -169,6 +163,14 @@ impl Remaining {
             self.advance(*partition, range.start);
         }
     }
+}
+
+/// Parses `partition:start-end`.
+fn parse_cursor_entry(text: &str) -> Option<(PartitionIndex, Range<Offset>)> {
+    let (partition, range) = text.split_once(':')?;
+    let (start, end) = range.split_once('-')?;
+    let partition = PartitionIndex::new(partition.parse().ok()?);
+    Some((partition, Offset::new(start.parse().ok()?)..Offset::new(end.parse().ok()?)))
 }
 
 #[cfg(test)]

@@ -34,7 +34,6 @@ pub struct RedriveOptions {
 
 #[derive(Debug)]
 pub struct Redriven<E> {
-    /// The number of records by target topic.
     pub by_topic: BTreeMap<String, u64>,
     pub lost: u64,
     /// As the cursor of another run, it limits that to the dead letters that this request has seen.

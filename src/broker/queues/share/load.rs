@@ -8,9 +8,7 @@ use highwater_broker_operations::data::list_offsets::{ListOffsetsPartition, Offs
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_config::share::ShareOffsetReset;
-use highwater_coordinator::share_state::{
-    DeliveryState, SharePartitionKey, ShareState, StateBatch,
-};
+use highwater_coordinator::share_state::{DeliveryState, SharePartitionKey, ShareState};
 use highwater_env::off_thread;
 use highwater_log::Isolation;
 use highwater_observe::warn;
@@ -141,10 +139,9 @@ async fn truncate(
     );
     state.batches.retain(|batch| batch.first < valid_end);
     state.batches.iter_mut().for_each(|batch| batch.last = batch.last.min(valid_end.plus(-1)));
-    let is_finished = |batch: &&StateBatch| {
+    let finished = state.batches.iter().filter(|batch| {
         matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
-    };
-    let finished = state.batches.iter().filter(is_finished);
+    });
     let finished: i64 = finished.map(|batch| len(&batch.offsets())).sum();
     let state = ShareState {
         leader_epoch: partition.leader_epoch,

@@ -278,7 +278,10 @@ impl SharePartition {
             .wait_for(|durability| durability.durable >= write || durability.failure.is_some())
             .await;
         let known = known.expect("the share-partition owns the sender");
-        known.failure.filter(|_| known.durable < write).map_or(Ok(()), Err)
+        match known.failure {
+            Some(error) if known.durable < write => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the dead letters of the stored state hold their records, or the share-partition

@@ -48,7 +48,6 @@ pub type SharePartitionRequest = Result<Vec<Acknowledgement>, &'static str>;
 #[derive(Debug)]
 pub struct ShareFetch {
     pub limits: ShareFetchLimits,
-    /// The partitions to remove from the session.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
@@ -221,7 +220,6 @@ fn acknowledge(
 /// Tells whether the caller may read the topic with this name.
 pub(crate) type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Resolves the partitions of one request.
 pub(super) struct Resolver<'a> {
     delivery: &'a ShareDelivery,
     pub(super) image: Arc<Image>,
@@ -270,7 +268,6 @@ impl<'a> Resolver<'a> {
 #[derive(Debug)]
 pub struct ShareResponse {
     pub lock_duration_ms: i32,
-    /// The partitions that have something to report.
     pub partitions: BTreeMap<TopicIdPartition, SharePartitionResponse>,
 }
 

@@ -120,7 +120,6 @@ impl Acquisitions {
         Ok(())
     }
 
-    /// Releases every record that `member` holds.
     pub(in crate::share) fn release_member(
         &mut self,
         member: &str,

@@ -96,15 +96,16 @@ impl Acquisitions {
     ) -> Acquired {
         let Plan { grants, is_final, .. } = self.plan(claim, batches, policy);
         let until = now + policy.lock_duration;
-        let lock = |(offsets, before): (Range<Offset>, Status)| {
+        let mut ranges = Vec::with_capacity(grants.len());
+        for (offsets, before) in grants {
             let origin = if before.is_new() { offsets.clone() } else { before.origin.clone() };
             self.counts.redelivered += if before.is_new() { 0 } else { len(&offsets) };
             let state = State::Acquired { member: Arc::clone(claim.member), until };
             let delivery_count = before.delivery_count.saturating_add(1);
             self.ranges.set(offsets.clone(), Status { state, delivery_count, origin });
-            AcquiredRange { offsets, delivery_count, load_id: self.load_id }
-        };
-        Acquired { ranges: grants.into_iter().map(lock).collect(), is_final }
+            ranges.push(AcquiredRange { offsets, delivery_count, load_id: self.load_id });
+        }
+        Acquired { ranges, is_final }
     }
 
     fn plan<'a>(&self, claim: Claim<'a>, batches: &[BatchSpan], policy: &'a Policy) -> Plan<'a> {

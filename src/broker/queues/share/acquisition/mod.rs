@@ -164,12 +164,10 @@ impl Acquisitions {
         self.reason_bytes -= written.reason_bytes();
     }
 
-    /// Returns the number of records that members hold.
     pub(super) fn acquired_records(&self) -> i64 {
         self.ranges.totals().acquired
     }
 
-    /// Returns the number of records in back-off.
     pub(super) fn waiting_records(&self) -> i64 {
         self.ranges.totals().waiting
     }
@@ -231,7 +229,6 @@ impl AddAssign for DeliveryCounts {
     }
 }
 
-/// Returns the number of offsets in a range.
 pub(super) fn len(offsets: &Range<Offset>) -> i64 {
     offsets.end.get().saturating_sub(offsets.start.get())
 }

@@ -49,7 +49,6 @@ impl Status {
         Self { state, delivery_count, origin: Offset::ZERO..Offset::ZERO }
     }
 
-    /// Returns this status in another state.
     pub(super) fn with(&self, state: State) -> Self {
         let status = Self::new(state, self.delivery_count);
         if status.is_finished() { status } else { Self { origin: self.origin.clone(), ..status } }
@@ -138,7 +137,6 @@ impl Ranges {
         self.span.start
     }
 
-    /// Returns the offset after the last range.
     pub(super) fn end(&self) -> Offset {
         self.span.end
     }

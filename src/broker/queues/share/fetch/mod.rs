@@ -178,7 +178,6 @@ impl Fetcher {
         (targets.iter().any(|target| target.has_records), failed)
     }
 
-    /// Adds the results to `reply`.
     pub(super) fn finish(mut self, reply: &mut Reply) {
         if self.set.is_wide() && !self.session.is_detached() {
             self.park_drained();

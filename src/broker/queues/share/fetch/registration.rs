@@ -32,7 +32,8 @@ impl Registration {
             && limits.bytes_max > 0
             && limits.records_max > 0;
         let targets = fetcher.targets.iter().filter(|target| target.error.is_none());
-        let copy = |target: &Target| Target::new(Arc::clone(&target.share), target.log.clone());
+        let copies =
+            targets.map(|target| Target::new(Arc::clone(&target.share), target.log.clone()));
         let this = Self {
             waiter: DelayedFetch::new(missing),
             progress,
@@ -40,7 +41,7 @@ impl Registration {
             settings: Arc::clone(settings),
             limits: *limits,
             is_queued: takes_any_record && progress == Progress::Waiting(1),
-            targets: targets.map(copy).collect(),
+            targets: copies.collect(),
         };
         session.waiters.register(&this.waiter, settings.isolation(), usize::MAX);
         fetcher.set.wake_on_change(&this.waiter);
@@ -52,11 +53,15 @@ impl Registration {
     fn register(&self, target: &Target) {
         let isolation = self.settings.isolation();
         target.share.waiters.register(&self.waiter, isolation, usize::MAX);
+        let Some(log) = target.purgatory() else { return };
         // While the window is full, appends change nothing.
-        match target.purgatory().filter(|_| target.has_room(&self.settings)) {
-            Some(log) if self.is_queued => log.join_queue(self.competitors(target), &self.waiter),
-            Some(log) => log.register(&self.waiter, isolation, usize::MAX),
-            None => {}
+        if !target.has_room(&self.settings) {
+            return;
+        }
+        if self.is_queued {
+            log.join_queue(self.competitors(target), &self.waiter);
+        } else {
+            log.register(&self.waiter, isolation, usize::MAX);
         }
     }
 

@@ -152,29 +152,30 @@ impl WatchRecords {
 
 impl PartitionRequest {
     pub(super) fn new(id: TopicIdPartition, acknowledgements: &[Acknowledgement]) -> Self {
-        let encode = |acknowledgement: &Acknowledgement| AcknowledgedOffsets {
+        let encoded = acknowledgements.iter().map(|acknowledgement| AcknowledgedOffsets {
             first: acknowledgement.offsets.start.get(),
             end: acknowledgement.offsets.end.get(),
             kind: acknowledgement.kind as i8,
             delivery_count: acknowledgement.delivery_count.unwrap_or(-1),
             load_id: acknowledgement.load_id.unwrap_or(-1),
-        };
-        Self { id, acknowledgements: acknowledgements.iter().map(encode).collect() }
+        });
+        Self { id, acknowledgements: encoded.collect() }
     }
 
     pub(super) fn acknowledgements(&self) -> SharePartitionRequest {
-        let kinds = || AcknowledgeType::ALL.into_iter().chain([AcknowledgeType::Revoke]);
-        let decode = |encoded: &AcknowledgedOffsets| {
-            Some(Acknowledgement {
+        let mut decoded = Vec::with_capacity(self.acknowledgements.len());
+        for encoded in &self.acknowledgements {
+            let mut kinds = AcknowledgeType::ALL.into_iter().chain([AcknowledgeType::Revoke]);
+            let kind = kinds.find(|kind| *kind as i8 == encoded.kind);
+            decoded.push(Acknowledgement {
                 offsets: Offset::new(encoded.first)..Offset::new(encoded.end),
-                kind: kinds().find(|kind| *kind as i8 == encoded.kind)?,
+                kind: kind.ok_or("Unknown acknowledge type.")?,
                 delivery_count: Some(encoded.delivery_count).filter(|count| *count != -1),
                 load_id: Some(encoded.load_id).filter(|id| *id != -1),
                 failure: None,
-            })
-        };
-        let decoded: Option<_> = self.acknowledgements.iter().map(decode).collect();
-        decoded.ok_or("Unknown acknowledge type.")
+            });
+        }
+        Ok(decoded)
     }
 }
 
@@ -196,13 +197,13 @@ impl WorkerFailure {
 
 impl ServedMember {
     pub(super) fn failed(ids: &[TopicIdPartition], error: SharePartitionError) -> Self {
-        let failed = |id: &TopicIdPartition| PartitionResponse {
+        let partitions = ids.iter().map(|id| PartitionResponse {
             id: *id,
             acknowledge_error: Some(error),
             fetch_error: Some(error),
             ..PartitionResponse::default()
-        };
-        Self { lock_duration_ms: 0, partitions: ids.iter().map(failed).collect() }
+        });
+        Self { lock_duration_ms: 0, partitions: partitions.collect() }
     }
 }
 
@@ -214,13 +215,13 @@ impl PartitionResponse {
         records: Bytes,
     ) -> Option<Self> {
         let &SharePartitionResponse { acknowledge_error, fetch_error, .. } = response;
-        let encode = |range: &AcquiredRange| AcquiredOffsets {
+        let acquired = response.acquired.iter().map(|range| AcquiredOffsets {
             first: range.offsets.start.get(),
             end: range.offsets.end.get(),
             delivery_count: range.delivery_count,
             load_id: range.load_id,
-        };
-        let acquired: Vec<_> = response.acquired.iter().map(encode).collect();
+        });
+        let acquired: Vec<_> = acquired.collect();
         let is_empty = acquired.is_empty() && acknowledge_error.or(fetch_error).is_none();
         (!is_empty).then_some(Self { id, acknowledge_error, fetch_error, records, acquired })
     }
@@ -231,13 +232,13 @@ impl PartitionResponse {
         let mut memory = pool.empty_permit();
         memory.resize(len);
         let charged = Bytes::from_owner(Charged { bytes: self.records, _memory: memory });
-        let decode = |acquired: &AcquiredOffsets| AcquiredRange {
+        let acquired = self.acquired.iter().map(|acquired| AcquiredRange {
             offsets: Offset::new(acquired.first)..Offset::new(acquired.end),
             delivery_count: acquired.delivery_count,
             load_id: acquired.load_id,
-        };
+        });
         let parts = (len > 0).then_some(Part::Shared(charged)).into_iter().collect();
-        (Slice { parts, len }, self.acquired.iter().map(decode).collect())
+        (Slice { parts, len }, acquired.collect())
     }
 }
 

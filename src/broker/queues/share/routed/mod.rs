@@ -74,11 +74,11 @@ impl Relay {
         ShareRequest { group, member, .. }: &ShareRequest<'_>,
         partitions: &[(TopicIdPartition, &[Acknowledgement])],
     ) -> BoxFuture<Result<ServedMember, PeerError>> {
-        let encode = |(id, list): &(_, &[_])| PartitionRequest::new(*id, list);
+        let encoded = partitions.iter().map(|(id, list)| PartitionRequest::new(*id, list));
         let request = ServeMember {
             group: (*group).to_owned(),
             member: (*member).to_owned(),
-            partitions: partitions.iter().map(encode).collect(),
+            partitions: encoded.collect(),
             ..ServeMember::default()
         };
         let all = partitions.iter().flat_map(|(_, list)| *list);
@@ -110,11 +110,11 @@ impl Relay {
                 }
             }
         }
-        let send = |(leader, partitions): (BrokerId, Vec<(TopicIdPartition, _)>)| {
+        let mut calls = Vec::with_capacity(requests.len());
+        for (leader, partitions) in requests {
             let ids: Vec<_> = partitions.iter().map(|(id, _)| *id).collect();
-            (ids, self.send_acknowledgements(leader, request, &partitions))
-        };
-        let calls: Vec<_> = requests.into_iter().map(send).collect();
+            calls.push((ids, self.send_acknowledgements(leader, request, &partitions)));
+        }
         Box::pin(async move {
             for (ids, call) in calls {
                 let errors: Vec<_> = match call.await {
@@ -158,7 +158,10 @@ impl ShareDelivery {
         if request.session_epoch == FINAL_EPOCH {
             session.close();
         }
-        let limits = request.fetch_limits().filter(|_| !session.has_ended());
+        let limits = match request.fetch_limits() {
+            Some(_) if session.has_ended() => None,
+            limits => limits,
+        };
         let receive = limits.map(|limits| Receive::new(relay, session, limits, &resolver));
         Step::later(async move {
             let mut response = acknowledged.await;

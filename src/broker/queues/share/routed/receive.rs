@@ -32,7 +32,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// but this also keeps a record that cannot be acquired from causing a busy loop.
 const MISS_BACKOFF: Duration = Duration::from_millis(10);
 
-/// The partitions by leader.
 type Routes = BTreeMap<BrokerId, Vec<TopicIdPartition>>;
 
 pub(super) struct Receive {

@@ -252,8 +252,10 @@ impl World {
         });
         let result = self.machine.acknowledge(member, acknowledgements, &self.policy, self.now);
         assert_eq!(result.is_ok(), is_valid, "{result:?} for {acknowledgements:?}");
-        for (offset, kind) in each.into_iter().filter(|_| is_valid) {
-            self.model.acknowledge(offset, kind, &self.policy, self.now);
+        if is_valid {
+            for (offset, kind) in each {
+                self.model.acknowledge(offset, kind, &self.policy, self.now);
+            }
         }
     }
 
