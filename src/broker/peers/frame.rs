@@ -154,7 +154,6 @@ pub(super) async fn within<T>(
     clock.timeout(limit, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Returns the next header that is not a heartbeat.
 pub(super) async fn read_header(
     clock: &dyn Clock,
     reader: &mut (impl AsyncRead + Unpin),

@@ -84,7 +84,6 @@ impl Network {
         self.links_opened.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Returns the member that has published this fingerprint.
     pub(super) async fn identify(&self, fingerprint: &str) -> Option<Arc<Peer>> {
         let find = |peers: &BTreeMap<BrokerId, Arc<Peer>>| {
             peers.values().find(|peer| peer.advertisement.fingerprint == fingerprint).cloned()
@@ -112,9 +111,12 @@ impl Network {
         self.acceptor.lock().clone()
     }
 
-    pub(super) fn set_acceptor(&self, acceptor: Option<Acceptor>) {
+    pub(super) fn set_acceptor(&self, mut acceptor: Option<Acceptor>) {
         let mut current = self.acceptor.lock();
-        *current = acceptor.filter(|_| !self.incarnation.ended().is_requested());
+        if self.incarnation.ended().is_requested() {
+            acceptor = None;
+        }
+        *current = acceptor;
     }
 
     /// Completes a frame, and charges its body to the budget.

@@ -188,8 +188,10 @@ impl Router {
 
     /// Opens a connection of its own to another broker's [acceptor](Self::accept_streams).
     pub async fn open_stream(&self, broker: BrokerId) -> Result<PeerStream, PeerError> {
-        let peers = self.peers.as_ref().filter(|_| broker != self.node_id);
-        peers.ok_or(PeerError::NotLive)?.open_stream(broker).await
+        match &self.peers {
+            Some(peers) if broker != self.node_id => peers.open_stream(broker).await,
+            _ => Err(PeerError::NotLive),
+        }
     }
 
     /// See [`Peers::accept_streams`].

@@ -16,7 +16,6 @@ use super::frame::Frame;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A request from one broker to another.
 pub trait PeerRequest: Wire + 'static {
     /// Identifies the request on the wire, and so never changes. See `broker/peer_routes.rs`.
     const KEY: i16;
