@@ -16,7 +16,6 @@ pub const OPERATIONS_NOT_REQUESTED: i32 = i32::MIN;
 pub const TOPIC_OPERATIONS: i32 =
     bits(&[READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
 
-/// All operations on the cluster.
 pub const CLUSTER_OPERATIONS: i32 = bits(&[
     CREATE,
     ALTER,
@@ -27,7 +26,6 @@ pub const CLUSTER_OPERATIONS: i32 = bits(&[
     IDEMPOTENT_WRITE,
 ]);
 
-/// All operations on a group.
 pub const GROUP_OPERATIONS: i32 = bits(&[READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
 
 const READ: u32 = 3;
@@ -118,7 +116,6 @@ enum DirectoryState {
 /// The leadership of a partition. A single node counts as the only live broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLeadership {
-    /// Whether the partition has a leader.
     pub state: LeaderState,
     /// The leader, or -1.
     pub leader: BrokerId,

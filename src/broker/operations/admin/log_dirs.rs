@@ -39,7 +39,6 @@ pub enum MoveRequestError {
 }
 
 impl Admin {
-    /// Returns the AlterReplicaLogDirs error for a topic whose name is invalid.
     pub fn invalid_topic_move_error(&self, topic: &str, directory: &str) -> MoveRequestError {
         if topic.len() > TopicName::LENGTH_MAX {
             return MoveRequestError::NameTooLong;
@@ -143,7 +142,6 @@ impl From<OpenPartitionError> for MoveRequestError {
 pub struct DirectoryUsage {
     /// The absolute path.
     pub path: PathBuf,
-    /// The `directory.id`.
     pub id: DirectoryId,
     /// The directory has failed.
     pub offline: bool,
@@ -162,7 +160,6 @@ pub struct PartitionUsage {
     /// How many offsets a future log lags the current log by: 0 for a current log, `None` if
     /// unknown.
     pub copy_lag: Option<i64>,
-    /// True for a future log.
     pub is_future: bool,
 }
 

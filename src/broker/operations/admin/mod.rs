@@ -41,7 +41,6 @@ pub struct Admin {
     pub mirror: OnceLock<Arc<dyn MirrorRules>>,
 }
 
-/// The rules that a mirror's configuration sets for clients.
 pub trait MirrorRules: Debug + Send + Sync {
     /// True if a topic with this name would be mirrored, should the source have one.
     fn reserves_topic(&self, name: &str) -> bool;
@@ -56,7 +55,6 @@ pub trait MirrorRules: Debug + Send + Sync {
 /// Whether a request is applied or only validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Validate and apply.
     Apply,
     ValidateOnly,
 }

@@ -125,20 +125,21 @@ type OpenedPartition = Result<(Arc<Partition>, Offset), DeleteRecordsError>;
 
 fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWaiter>) {
     let waiter = SyncWaiter::new();
-    let open = |entry: DeleteRecords| {
-        let partition = match entry.partition {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
-                OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
-                OpenPartitionError::NotLeader(_) => DeleteRecordsError::NotLeader,
-                _ => DeleteRecordsError::Storage,
-            })?,
-            Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
-        };
-        partition.add_visibility_waiter(&waiter);
-        Ok((partition, entry.before))
+    (requested.into_iter().map(|entry| open_and_watch(entry, &waiter)).collect(), waiter)
+}
+
+fn open_and_watch(entry: DeleteRecords, waiter: &Arc<SyncWaiter>) -> OpenedPartition {
+    let partition = match entry.partition {
+        Lookup::Open(partition) => partition,
+        Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
+            OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
+            OpenPartitionError::NotLeader(_) => DeleteRecordsError::NotLeader,
+            _ => DeleteRecordsError::Storage,
+        })?,
+        Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
     };
-    (requested.into_iter().map(open).collect(), waiter)
+    partition.add_visibility_waiter(waiter);
+    Ok((partition, entry.before))
 }
 
 /// Waits for the firings and dead letters in progress, and until a schedule partition knows what is

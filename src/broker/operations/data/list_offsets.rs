@@ -26,7 +26,6 @@ pub struct ListOffsetsPartition {
     pub partition: Lookup,
     /// The leader epoch known to the client, or -1.
     pub current_leader_epoch: LeaderEpoch,
-    /// The offset to find.
     pub query: OffsetQuery,
 }
 
@@ -66,12 +65,10 @@ pub struct ListedOffset {
     pub offset: Offset,
     /// The record's timestamp, for lookups by time.
     pub timestamp: Timestamp,
-    /// The leader epoch of the offset.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl ListedOffset {
-    /// No matching offset.
     pub const NONE: Self =
         Self { offset: Offset::NONE, timestamp: Timestamp::NONE, leader_epoch: LeaderEpoch::NONE };
 }
@@ -153,7 +150,6 @@ fn can_resolve_inline(lookup: &ListOffsetsPartition) -> bool {
     }
 }
 
-/// Returns a waiter for the syncs on which the results depend.
 fn sync_waiter_for(lookups: &[ListOffsetsPartition]) -> Arc<SyncWaiter> {
     let waiter = SyncWaiter::new();
     for lookup in lookups {
@@ -189,8 +185,7 @@ async fn open_and_sync(mut lookups: Vec<ListOffsetsPartition>) -> Vec<ListOffset
 }
 
 fn resolve_all(lookups: &[ListOffsetsPartition], isolation: Isolation) -> ListedOffsets {
-    let resolve = |lookup| resolve(lookup, isolation)?.ok_or(FetchError::Storage);
-    lookups.iter().map(resolve).collect()
+    lookups.iter().map(|lookup| resolve(lookup, isolation)?.ok_or(FetchError::Storage)).collect()
 }
 
 /// `None` if a block of a remote segment is being downloaded.
@@ -267,13 +262,13 @@ fn resolve_without_log(
     check_leader_epoch(lookup.current_leader_epoch, leader_epoch)?;
     let zero_in =
         |leader_epoch| ListedOffset { offset: Offset::ZERO, leader_epoch, ..ListedOffset::NONE };
-    let end_of = |epoch| end_of_epoch_without_log(epoch, leader_epoch);
     Ok(match lookup.query {
         OffsetQuery::Earliest | OffsetQuery::EarliestLocal | OffsetQuery::Latest => {
             zero_in(leader_epoch)
         }
         OffsetQuery::EndOfEpoch(epoch) => {
-            end_of(epoch).map_or(ListedOffset::NONE, |known| zero_in(known.epoch))
+            let end = end_of_epoch_without_log(epoch, leader_epoch);
+            end.map_or(ListedOffset::NONE, |known| zero_in(known.epoch))
         }
         OffsetQuery::MaxTimestamp
         | OffsetQuery::At(_)

@@ -33,7 +33,6 @@ impl AppendTotals {
         }
     }
 
-    /// Adds the totals to the metrics.
     pub(super) fn record(self, metrics: &Metrics) {
         metrics.produce_requests.add(self.batches + self.duplicates + self.failed);
         metrics.messages_in.add(self.records);

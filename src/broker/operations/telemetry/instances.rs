@@ -101,8 +101,10 @@ impl Instances {
         if bytes > self.memory.limit_bytes() {
             return Err(TelemetryError::OutOfMemory);
         }
-        let metrics = self.remove(id).and_then(|previous| previous.metrics);
-        let metrics = metrics.filter(|_| !selection.prefixes.is_empty());
+        let mut metrics = self.remove(id).and_then(|previous| previous.metrics);
+        if selection.prefixes.is_empty() {
+            metrics = None;
+        }
         self.evict_for(bytes);
         let memory = self.memory.try_take(bytes).ok_or(TelemetryError::OutOfMemory)?;
         let instance = Instance {

@@ -63,25 +63,31 @@ impl Admin {
         let written = written
             .map_err(|error| error.map(|cause| AlterConfigError::Storage(cause.to_string())));
         let refusal = Err(ChangeError::ReadOnly(ReadOnlyTopic));
-        let outcome = |(change, is_refused): (PlannedChange, bool)| {
+        let outcomes = planned.into_iter().zip(refused).map(|(change, is_refused)| {
             change.outcome(if is_refused { &refusal } else { &written })
-        };
-        planned.into_iter().zip(refused).map(outcome).collect()
+        });
+        outcomes.collect()
     }
 
     /// Drops the changes of the read-only topics whose copied configs would change, and returns
     /// which those are.
     fn refuse_copied_configs(&self, image: &Image, planned: &mut [PlannedChange]) -> Vec<bool> {
-        let is_copied = |change: &ConfigChange| {
-            matches!(&change.resource, ConfigResource::Topic(name) if image.is_read_only(name.as_str()))
-                && mirror::is_copied_config(&change.key)
-                && self.mirror.get().is_none_or(|mirror| !mirror.excludes_config(&change.key))
-        };
-        let refuse = |planned: &mut PlannedChange| {
-            let changes = planned.result.as_mut().ok();
-            changes.filter(|changes| changes.iter().any(is_copied)).map(Vec::clear).is_some()
-        };
-        planned.iter_mut().map(refuse).collect()
+        let mut refused = vec![false; planned.len()];
+        for (plan, is_refused) in planned.iter_mut().zip(&mut refused) {
+            if let Ok(changes) = &mut plan.result
+                && changes.iter().any(|change| self.changes_copied_config(image, change))
+            {
+                changes.clear();
+                *is_refused = true;
+            }
+        }
+        refused
+    }
+
+    fn changes_copied_config(&self, image: &Image, change: &ConfigChange) -> bool {
+        matches!(&change.resource, ConfigResource::Topic(name) if image.is_read_only(name.as_str()))
+            && mirror::is_copied_config(&change.key)
+            && self.mirror.get().is_none_or(|mirror| !mirror.excludes_config(&change.key))
     }
 
     fn write_changes(
@@ -183,14 +189,15 @@ pub(super) struct ChangePlanner<'a> {
 impl ChangePlanner<'_> {
     pub(super) fn plan_all(&self, resources: Vec<ResourceChange>) -> Vec<PlannedChange> {
         let shapes = check_shapes(&resources);
-        let plan_change = |(change, shape): (ResourceChange, Result<(), AlterConfigError>)| {
+        let mut planned = Vec::with_capacity(resources.len());
+        for (change, shape) in resources.into_iter().zip(shapes) {
             let result = shape.and_then(|()| self.plan_one(&change));
             let sets_level = result.is_ok() && change.resource.kind == ResourceType::BrokerLogger;
             let levels = sets_level.then(|| loggers::requested_levels(&change.change).ok());
             let log_levels = levels.flatten().unwrap_or_default();
-            PlannedChange { resource: change.resource, result, log_levels }
-        };
-        resources.into_iter().zip(shapes).map(plan_change).collect()
+            planned.push(PlannedChange { resource: change.resource, result, log_levels });
+        }
+        planned
     }
 
     fn plan_one(&self, change: &ResourceChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
@@ -322,13 +329,13 @@ pub fn check_shapes(resources: &[ResourceChange]) -> Vec<Result<(), AlterConfigE
     let mut seen = HashSet::new();
     let names = resources.iter().map(|change| &change.resource);
     let duplicates: HashSet<&ResourceName> = names.filter(|name| !seen.insert(*name)).collect();
-    let check = |change: &ResourceChange| {
+    let shapes = resources.iter().map(|change| {
         if duplicates.contains(&change.resource) {
             return Err(AlterConfigError::DuplicateResource);
         }
         check_keys(&change.change)
-    };
-    resources.iter().map(check).collect()
+    });
+    shapes.collect()
 }
 
 fn check_unique_keys<'a>(
@@ -408,22 +415,20 @@ fn value_after(
     setting: Option<&'static Setting>,
 ) -> Result<Option<String>, AlterConfigError> {
     let not_a_list = |verb| ListChangeError::NotAList { verb, name: key.to_owned() };
-    let current = || {
-        let default = setting.and_then(|setting| setting.default).unwrap_or_default();
-        current_value.map_or(default, String::as_str)
-    };
+    let default = setting.and_then(|setting| setting.default).unwrap_or_default();
+    let current = current_value.map_or(default, String::as_str);
     match operation {
         ConfigOperation::Set(value) => Ok(value.clone()),
         ConfigOperation::Delete => Ok(None),
         ConfigOperation::Append(entries) => {
             let setting = setting.ok_or_else(|| not_a_list("APPEND"))?;
             let entries = entries.as_deref().unwrap_or_default();
-            Ok(Some(config::append(setting, current(), entries)?))
+            Ok(Some(config::append(setting, current, entries)?))
         }
         ConfigOperation::Subtract(entries) => {
             let setting = setting.ok_or_else(|| not_a_list("SUBTRACT"))?;
             let entries = entries.as_deref().unwrap_or_default();
-            Ok(Some(config::subtract(setting, current(), entries)?))
+            Ok(Some(config::subtract(setting, current, entries)?))
         }
         ConfigOperation::Unknown(code) => Err(AlterConfigError::UnknownOperation(*code)),
     }

@@ -22,7 +22,6 @@ pub struct AlterConfigs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChange {
     pub resource: ResourceName,
-    /// The change to its keys.
     pub change: KeyChange,
 }
 
@@ -38,7 +37,6 @@ pub enum KeyChange {
 /// An operation on one key. A null value is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
-    /// Sets the value.
     Set(Option<String>),
     /// Removes the override.
     Delete,
@@ -46,16 +44,13 @@ pub enum ConfigOperation {
     Append(Option<String>),
     /// Removes these entries from a list.
     Subtract(Option<String>),
-    /// An unknown operation code.
     Unknown(i8),
 }
 
 /// The outcome for one resource.
 #[derive(Debug)]
 pub struct AlterConfigOutcome {
-    /// The resource, as named in the request.
     pub resource: ResourceName,
-    /// The result of the change.
     pub result: Result<(), ChangeError<AlterConfigError>>,
 }
 

@@ -22,7 +22,7 @@ const LEVELS: [(&str, LevelFilter); 6] = [
 pub(super) type LevelChange = (String, Option<LevelFilter>);
 
 pub(super) fn describe() -> Vec<DescribedConfig> {
-    let describe = |(logger, level): (String, LevelFilter)| DescribedConfig {
+    let described = observe::logger_levels().into_iter().map(|(logger, level)| DescribedConfig {
         name: logger.into(),
         value: LEVELS.iter().find(|(_, known)| *known == level).map(|(name, _)| (*name).to_owned()),
         source: Source::DynamicBroker,
@@ -31,8 +31,8 @@ pub(super) fn describe() -> Vec<DescribedConfig> {
         synonyms: Vec::new(),
         kind: None,
         doc: None,
-    };
-    observe::logger_levels().into_iter().map(describe).collect()
+    });
+    described.collect()
 }
 
 /// Returns the levels that `change` requests. One invalid entry fails them all.

@@ -95,15 +95,12 @@ pub enum ResourceType {
     Topic,
     /// One broker, or the cluster default if the name is empty.
     Broker,
-    /// The log levels of a broker.
     BrokerLogger,
-    /// A client metrics subscription.
     ClientMetrics,
     Group,
 }
 
 impl ResourceType {
-    /// Returns the protocol code.
     pub fn code(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -114,7 +111,6 @@ impl ResourceType {
         }
     }
 
-    /// Parses a protocol code.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(Self::Topic),
@@ -131,7 +127,6 @@ impl ResourceType {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ResourceName {
     pub kind: ResourceType,
-    /// The resource name.
     pub name: String,
 }
 

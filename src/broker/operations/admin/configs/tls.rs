@@ -31,11 +31,12 @@ impl Admin {
         mut named: Vec<String>,
         planned: &mut [PlannedChange],
     ) -> Prepared {
-        let is_valid = |p: &&mut PlannedChange| p.result.is_ok();
-        let is_for_broker = |p: &&mut PlannedChange| {
-            p.resource.kind == ResourceType::Broker && !p.resource.name.is_empty()
-        };
-        let planned: Vec<_> = planned.iter_mut().filter(is_valid).filter(is_for_broker).collect();
+        let mut planned = Vec::from_iter(planned);
+        planned.retain(|plan| {
+            plan.result.is_ok()
+                && plan.resource.kind == ResourceType::Broker
+                && !plan.resource.name.is_empty()
+        });
         if planned.is_empty() {
             return Prepared::default();
         }
@@ -50,10 +51,10 @@ impl Admin {
         }
         let keys = named.iter().filter_map(|key| ListenerKey::parse(key));
         let keys: Vec<_> = keys.filter(|key| key.row.is_for_tls_store()).collect();
-        let is_unused = |key: &&ListenerKey<'_>| {
-            !self.tls.all().iter().any(|listener| key.is_for(&listener.name))
-        };
-        if let Some(unused) = keys.iter().find(is_unused) {
+        let unused = keys
+            .iter()
+            .find(|key| !self.tls.all().iter().any(|listener| key.is_for(&listener.name)));
+        if let Some(unused) = unused {
             let name = unused.row.name;
             warn!("dynamic config {name} has no effect: its prefix names no TLS listener");
         }
@@ -68,7 +69,6 @@ impl Admin {
     }
 }
 
-/// Returns the keys that a request names for brokers.
 pub(super) fn broker_keys(resources: &[ResourceChange]) -> Vec<String> {
     let mut keys = Vec::new();
     for resource in

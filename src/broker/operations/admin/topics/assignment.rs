@@ -96,5 +96,8 @@ pub(super) fn by_index(
         }
     }
     let placed: Option<Vec<_>> = placed.into_iter().collect();
-    placed.filter(|_| !gap).ok_or(InvalidAssignment::Gap)
+    match placed {
+        Some(placed) if !gap => Ok(placed),
+        _ => Err(InvalidAssignment::Gap),
+    }
 }

@@ -22,9 +22,7 @@ use crate::admin::Admin;
 /// A topic that could not be created automatically.
 #[derive(Debug)]
 pub struct NotCreated {
-    /// The requested name.
     pub name: String,
-    /// The cause.
     pub error: ChangeError<CreateTopicError>,
 }
 
@@ -122,7 +120,6 @@ struct InternalTopic {
     replication_factor: &'static str,
     /// The broker config that sets its segment size.
     segment_bytes: &'static str,
-    /// Its fixed configs.
     configs: &'static [(&'static str, &'static str)],
 }
 
@@ -163,9 +160,11 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
 /// Returns how to create an internal topic, or `None` for any other name.
 pub(super) fn spec(settings: &BrokerSettings, name: &str, brokers: usize) -> Option<TopicSpec> {
     let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
-    let owned = |&(key, value): &(&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let segment_bytes = numeric_setting(settings, internal.segment_bytes).to_string();
-    let mut configs: Vec<_> = internal.configs.iter().map(owned).collect();
+    let mut configs = Vec::new();
+    for &(key, value) in internal.configs {
+        configs.push((key.to_owned(), Some(value.to_owned())));
+    }
     configs.push(("segment.bytes".to_owned(), Some(segment_bytes)));
     let factor = numeric_setting(settings, internal.replication_factor);
     let factor = factor.min(i64::try_from(brokers).unwrap_or(i64::MAX));

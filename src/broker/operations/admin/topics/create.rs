@@ -45,7 +45,6 @@ pub struct TopicSpec {
 }
 
 impl TopicSpec {
-    /// Describes a topic with the broker's defaults.
     pub fn with_defaults(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -62,9 +61,7 @@ impl TopicSpec {
 pub struct CreatedTopic {
     /// The topic id; random in validate-only mode.
     pub id: TopicId,
-    /// The number of partitions.
     pub partitions: i32,
-    /// The number of replicas per partition.
     pub replication_factor: i16,
     /// The config overrides. All other configs come from the broker.
     pub overrides: BTreeMap<String, String>,
@@ -73,9 +70,7 @@ pub struct CreatedTopic {
 /// The outcome for one topic.
 #[derive(Debug)]
 pub struct CreateTopicOutcome {
-    /// The name in the request.
     pub name: String,
-    /// The created topic, or the error.
     pub result: Result<CreatedTopic, ChangeError<CreateTopicError>>,
 }
 
@@ -93,11 +88,7 @@ pub enum CreateTopicError {
     InvalidName(#[from] InvalidTopicName),
     /// INVALID_TOPIC_EXCEPTION: the two topics would have the same metric names or directories.
     #[error("Topic '{name}' collides with existing topic: {existing}{}", letter_case::explanation(.name, .existing))]
-    Collides {
-        /// The new name.
-        name: TopicName,
-        existing: TopicName,
-    },
+    Collides { name: TopicName, existing: TopicName },
     /// TOPIC_ALREADY_EXISTS.
     #[error("Topic '{0}' already exists.")]
     Exists(String),
@@ -180,11 +171,11 @@ impl Admin {
             Mode::Apply => self.create_planned(planned),
             Mode::ValidateOnly => self.simulate_creation(planned),
         };
-        let to_outcome = |(name, result): (String, Creation)| CreateTopicOutcome {
+        let outcomes = created.into_iter().map(|(name, result)| CreateTopicOutcome {
             name,
             result: result.map(IdentifiedTopic::into_created),
-        };
-        created.into_iter().map(to_outcome).collect()
+        });
+        outcomes.collect()
     }
 
     pub(super) fn plan_topics(&self, image: &Image, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
@@ -270,7 +261,6 @@ pub(super) struct PlannedTopic {
 
 pub(super) type Creation = Result<IdentifiedTopic, ChangeError<CreateTopicError>>;
 
-/// A validated topic and its assigned id.
 pub(super) struct IdentifiedTopic {
     id: TopicId,
     topic: PlannedTopic,
@@ -309,11 +299,12 @@ pub(super) fn plan(
     specs: Vec<TopicSpec>,
 ) -> Vec<TopicPlan> {
     let (unique, duplicates) = deduplicate(specs);
-    let counts =
-        |spec: &&TopicSpec| !duplicates.contains(&spec.name) && spec.name != CLUSTER_METADATA;
-    let requested: usize =
-        unique.iter().filter(counts).map(|spec| requested_partitions(rules, spec)).sum();
-    let check = |spec: TopicSpec| {
+    let counted = unique
+        .iter()
+        .filter(|spec| !duplicates.contains(&spec.name) && spec.name != CLUSTER_METADATA);
+    let requested: usize = counted.map(|spec| requested_partitions(rules, spec)).sum();
+    let mut planned = Vec::with_capacity(unique.len());
+    for spec in unique {
         let result = if requested > BATCH_RECORDS_MAX {
             Err(CreateTopicError::TooManyPartitions)
         } else if duplicates.contains(&spec.name) {
@@ -323,9 +314,8 @@ pub(super) fn plan(
         } else {
             plan_one(rules, placer, &spec)
         };
-        TopicPlan { name: spec.name, result }
-    };
-    let mut planned: Vec<_> = unique.into_iter().map(check).collect();
+        planned.push(TopicPlan { name: spec.name, result });
+    }
     if rules.collisions.ignores_case() {
         letter_case::reject_collisions(rules.image, &mut planned);
     }
@@ -426,9 +416,10 @@ fn assign_replicas(
         spec.replication_factor
     };
     let replicas = if rules.caps_factor { cap_factor(replicas, placer) } else { replicas };
-    let is_possible = |factor: &usize| (1..=placer.broker_count()).contains(factor);
-    let factor = usize::try_from(replicas).ok().filter(is_possible);
-    let factor = factor.ok_or(CreateTopicError::TooFewBrokers(replicas))?;
+    let factor = match usize::try_from(replicas) {
+        Ok(factor) if (1..=placer.broker_count()).contains(&factor) => factor,
+        _ => return Err(CreateTopicError::TooFewBrokers(replicas)),
+    };
     let count = usize::try_from(partitions).map_err(|_| CreateTopicError::Partitions)?;
     Ok((placer.place(&spec.name, &[], count, factor), replicas))
 }

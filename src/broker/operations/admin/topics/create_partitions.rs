@@ -24,7 +24,6 @@ pub struct CreatePartitions {
 /// A topic and its requested partition count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPartitions {
-    /// The topic name.
     pub name: String,
     /// The total number of partitions afterwards.
     pub count: i32,
@@ -35,9 +34,7 @@ pub struct NewPartitions {
 /// The outcome for one topic.
 #[derive(Debug)]
 pub struct CreatePartitionsOutcome {
-    /// The name in the request.
     pub name: String,
-    /// The result of adding the partitions.
     pub result: Result<(), ChangeError<CreatePartitionsError>>,
 }
 
@@ -62,19 +59,13 @@ pub enum CreatePartitionsError {
         name: String,
         /// The current partition count.
         present: usize,
-        /// The requested partition count.
         count: i32,
     },
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error(
         "Attempted to add {additional} additional partition(s), but only {assignments} assignment(s) were specified."
     )]
-    AssignmentCount {
-        /// The number of partitions to add.
-        additional: usize,
-        /// The number of assignments in the request.
-        assignments: usize,
-    },
+    AssignmentCount { additional: usize, assignments: usize },
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error(transparent)]
     Assignment(#[from] InvalidAssignment),
@@ -108,7 +99,8 @@ impl Admin {
             plan(&image, &mut self.replica_placer(&image), request.topics)
         };
         let mut dry_run = self.metadata.dry_run();
-        let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
+        let mut outcomes = Vec::with_capacity(planned.len());
+        for (name, result) in planned {
             let result =
                 result.map_err(ChangeError::Failed).and_then(|growth| match request.mode {
                     _ if self.metadata.image().is_read_only(&name) => {
@@ -123,9 +115,9 @@ impl Admin {
                         result.map_err(|error| error.map(Into::into))
                     }
                 });
-            CreatePartitionsOutcome { name, result }
-        };
-        planned.into_iter().map(apply).collect()
+            outcomes.push(CreatePartitionsOutcome { name, result });
+        }
+        outcomes
     }
 }
 
@@ -157,7 +149,8 @@ pub(super) fn plan(
         topics.into_iter().filter(|topic| emitted.insert(topic.name.clone())).collect();
     let valid = unique.iter().filter(|topic| !duplicates.contains(&topic.name));
     let too_many = valid.map(|topic| additional(image, topic)).sum::<usize>() > BATCH_RECORDS_MAX;
-    let check = |topic: NewPartitions| {
+    let mut planned = Vec::with_capacity(unique.len());
+    for topic in unique {
         let result = if too_many {
             Err(CreatePartitionsError::TooManyPartitions)
         } else if duplicates.contains(&topic.name) {
@@ -165,9 +158,9 @@ pub(super) fn plan(
         } else {
             plan_one(image, placer, &topic)
         };
-        (topic.name, result)
-    };
-    unique.into_iter().map(check).collect()
+        planned.push((topic.name, result));
+    }
+    planned
 }
 
 /// Returns the number of partitions that a topic would gain, or 0 if it does not exist.

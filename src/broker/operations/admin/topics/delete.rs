@@ -22,11 +22,9 @@ pub struct TopicToDelete {
 /// The outcome for one topic.
 #[derive(Debug)]
 pub struct DeleteTopicOutcome {
-    /// The name, if known.
     pub name: Option<String>,
     /// The id, or zero if unknown.
     pub id: TopicId,
-    /// The result of the deletion.
     pub result: Result<(), ChangeError<DeleteTopicError>>,
 }
 
@@ -84,9 +82,10 @@ impl Admin {
         if to_delete.is_empty() {
             return planned;
         }
-        let before = |p: &DeleteTopicOutcome| self.metadata.image().topic_by_id(p.id).cloned();
-        let topics: Vec<_> =
-            planned.iter().filter(|p| p.result.is_ok()).filter_map(before).collect();
+        let mut topics = Vec::new();
+        for outcome in planned.iter().filter(|outcome| outcome.result.is_ok()) {
+            topics.extend(self.metadata.image().topic_by_id(outcome.id).cloned());
+        }
         let results = self.metadata.delete_topics(to_delete);
         self.background.apply_topics(&topics);
         Self::merge_results(planned, results)

@@ -5,7 +5,7 @@ use highwater_config::mirror::MirroredTopic;
 use highwater_metadata::{ChangeError, NewTopic};
 use highwater_types::TopicId;
 
-use super::create::{CreateTopicError, TopicPlan, TopicSpec};
+use super::create::{CreateTopicError, TopicSpec};
 use crate::admin::Admin;
 
 impl Admin {
@@ -28,11 +28,11 @@ impl Admin {
         });
         let (valid, ids) = valid.unzip();
         let mut created = self.metadata.add_topics_with_ids(valid, ids).into_iter();
-        let outcome = |plan: TopicPlan| {
+        let outcomes = planned.into_iter().map(|plan| {
             plan.result?;
             let created = created.next().expect("the store returns one result per topic");
             created.map_err(|error| error.map(CreateTopicError::from))
-        };
-        planned.into_iter().map(outcome).collect()
+        });
+        outcomes.collect()
     }
 }

@@ -8,7 +8,6 @@ use highwater_broker_partitions::partition::{Watch, Watcher};
 use highwater_broker_partitions::registry::Lookup;
 use highwater_env::Step;
 use highwater_log::Isolation;
-use highwater_metadata::Topic;
 use highwater_types::{Offset, TopicId};
 use smallvec::SmallVec;
 
@@ -63,10 +62,11 @@ impl DataPlane {
                 SessionTopic::Name(name) => image.topic(name),
                 SessionTopic::Id(id) => image.topic_by_id(*id),
             };
-            let find = |topic: &Arc<Topic>, index| self.partitions.find(topic, index);
             partitions.extend(run.iter().map(|(session_partition, params)| FetchPartition {
-                partition:
-                    topic.map_or(Lookup::Unknown, |topic| find(topic, session_partition.partition)),
+                partition: match topic {
+                    Some(topic) => self.partitions.find(topic, session_partition.partition),
+                    None => Lookup::Unknown,
+                },
                 offset: params.offset,
                 current_leader_epoch: params.current_leader_epoch,
                 last_fetched_epoch: params.last_fetched_epoch,
@@ -88,12 +88,11 @@ impl DataPlane {
         let now = self.env.clock.monotonic();
         let random = self.env.random.as_ref();
         let response = session.record(&self.fetch_sessions, &summaries, &readings, now, random)?;
-        let is_included = |position: usize| match &response.included {
-            Included::All => true,
-            Included::Marked(marks) => marks[position],
-        };
         let all = session.partitions.into_iter().zip(fetched).enumerate();
-        let sent = all.filter(|(position, _)| is_included(*position));
+        let sent = all.filter(|(position, _)| match &response.included {
+            Included::All => true,
+            Included::Marked(marks) => marks[*position],
+        });
         let partitions =
             sent.map(|(_, ((session_partition, _), result))| (session_partition, result)).collect();
         Ok(SessionFetched { session_id: response.session_id, partitions })

@@ -54,7 +54,6 @@ pub struct Fetch {
     pub bytes_max: usize,
     /// Whether a consumer or a replica is fetching.
     pub reader: Reader,
-    /// The consumer's isolation level.
     pub isolation: Isolation,
     /// The partitions, in the order in which they are read.
     pub partitions: Vec<FetchPartition>,
@@ -64,13 +63,11 @@ pub struct Fetch {
 #[derive(Clone, Debug)]
 pub struct FetchPartition {
     pub partition: Lookup,
-    /// The fetch offset.
     pub offset: Offset,
     /// The leader epoch known to the consumer, or -1.
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the last record that the consumer fetched (KIP-595), or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// The size limit for this partition.
     pub bytes_max: usize,
 }
 
@@ -163,8 +160,8 @@ impl DataPlane {
             if attempt.is_outdated(&request) {
                 registration.delayed_fetch.add(usize::MAX);
             }
-            match downloads.as_mut().filter(|_| attempt.is_downloading()) {
-                Some(downloads) => {
+            match downloads.as_mut() {
+                Some(downloads) if attempt.is_downloading() => {
                     let limit = download_deadline
                         .get_or_insert_with(|| Box::pin(self.env.clock.sleep(DOWNLOAD_WAIT_MAX)));
                     tokio::select! {
@@ -179,7 +176,7 @@ impl DataPlane {
                         return (request, attempt);
                     }
                 }
-                None => {
+                _ => {
                     // The results are read again, and are most of the memory of a waiting fetch.
                     attempt.results = Vec::new();
                     has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await
@@ -292,7 +289,6 @@ fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
     }
 }
 
-/// Counts the results of a fetch.
 fn record_fetch(metrics: &Metrics, results: &[Result<Fetched, FetchError>]) {
     let failed = results.iter().filter(|result| result.is_err()).count();
     let bytes: usize = results.iter().flatten().map(|record_fetch| record_fetch.records.len).sum();

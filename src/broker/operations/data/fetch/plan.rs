@@ -37,7 +37,6 @@ pub enum FetchError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
     Consumer,
-    /// A follower replica on another broker.
     Replica,
     /// A consumer that also gets the records that a delay topic still hides.
     Mirror,

@@ -36,7 +36,6 @@ pub(super) enum ReadSource {
 pub(super) struct ReadAttempt {
     /// The results in request order, up to the first partition that needs files.
     pub(super) results: FetchedPartitions,
-    /// The total size of the records.
     pub(super) bytes: usize,
     /// The fetch must not be delayed, because of an error, a diverging epoch, records from a sealed
     /// segment, or the limit on open files.
@@ -51,7 +50,6 @@ pub(super) struct ReadAttempt {
 /// which it stopped.
 type Withheld = Vec<(Arc<Partition>, Offset)>;
 
-/// The outcome of reading one partition.
 enum PartitionRead {
     Fetched(Fetched),
     Failed(FetchError),
@@ -162,14 +160,13 @@ impl ReadAttempt {
     /// Returns true if a partition has changed or failed, so that another pass would give a
     /// different result.
     pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
-        let changed = |(requested, result): (&FetchPartition, &Result<Fetched, FetchError>)| {
-            result.as_ref().map_or(true, |fetched| has_changed(requested, fetched))
-        };
-        let has_come_due = |(partition, end): &(Arc<Partition>, Offset)| {
-            partition.delivery_watermark() != Some(*end)
-        };
-        request.partitions.iter().zip(&self.results).any(changed)
-            || self.withheld.iter().any(has_come_due)
+        for (requested, result) in request.partitions.iter().zip(&self.results) {
+            let Ok(fetched) = result else { return true };
+            if has_changed(requested, fetched) {
+                return true;
+            }
+        }
+        self.withheld.iter().any(|(partition, end)| partition.delivery_watermark() != Some(*end))
     }
 }
 

@@ -93,11 +93,9 @@ pub struct ProduceTransaction {
 /// The batch for one partition.
 #[derive(Debug)]
 pub struct ProduceBatch {
-    /// The target partition.
     pub partition: Lookup,
     /// The `records` field; empty if null.
     pub records: Bytes,
-    /// The result of transaction verification.
     admission: Result<Admission, TransactionError>,
     /// The batch header, if the batch belongs to the request's transaction.
     transactional: Option<BatchHeader>,
@@ -228,10 +226,10 @@ impl DataPlane {
         let partitions = Arc::clone(&self.partitions);
         let append_remaining = move || {
             let now = self.env.clock.wall();
-            let remaining = &request.batches[appends.len()..];
             let mut listed = ListedRecordErrors::default();
-            let append = |batch| listed.limit(append_blocking(&self, batch, &request, now));
-            appends.extend(remaining.iter().map(append));
+            for batch in &request.batches[appends.len()..] {
+                appends.push(listed.limit(append_blocking(&self, batch, &request, now)));
+            }
             self.respond_after_lookups(request, appends)
         };
         Step::serial(async move {
@@ -277,11 +275,11 @@ impl DataPlane {
                 Some(confirmed) => confirmed.await.is_err(),
                 None => false,
             };
-            let result = |append: AppendResult| match append {
+            let results = appends.into_iter().map(|append| match append {
                 Err(error) if is_deposed && may_be_stale(&error) => Err(ProduceError::NoLeader),
                 append => result_after_wait(append?, acks),
-            };
-            appends.into_iter().map(result).collect()
+            });
+            results.collect()
         })
     }
 

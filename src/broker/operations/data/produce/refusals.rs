@@ -132,8 +132,8 @@ impl Refusals {
         }
         let Some((stream, header)) = stream_of(batch) else { return };
         let sequence = increment_sequence(header.last_sequence(), 1);
-        let successor = |cause| Successor { epoch: header.producer_epoch, sequence, cause };
-        self.set(stream, cause.map(successor));
+        let epoch = header.producer_epoch;
+        self.set(stream, cause.map(|cause| Successor { epoch, sequence, cause }));
     }
 
     fn set(&self, stream: Stream, next: Option<Successor>) {
@@ -142,13 +142,15 @@ impl Refusals {
         entries.previous.remove(&stream);
         let has_slot = entries.current.remove(&stream).is_some();
         let count = entries.current.len() + entries.previous.len();
-        let fits = || has_slot || count < RESERVED_ENTRIES || self.memory.has_room();
-        if let Some(next) = next.filter(|_| fits()) {
+        if let Some(next) = next
+            && (has_slot || count < RESERVED_ENTRIES || self.memory.has_room())
+        {
             if entries.current.len() == GENERATION_SIZE {
                 entries.previous = std::mem::take(&mut entries.current);
             }
             entries.current.insert(stream, next);
         }
+        debug_assert!(entries.current.len() <= GENERATION_SIZE, "a full generation is replaced");
         let is_empty = entries.current.is_empty() && entries.previous.is_empty();
         if is_empty {
             *entries = Generations::default();
@@ -203,13 +205,17 @@ pub(super) fn may_have_overtaken(
     now: Timestamp,
 ) -> bool {
     let is_recent = now.get().abs_diff(adopted_at.get()) < ADOPTION_WINDOW_MS;
-    let Some(refusals) = batch.refusals.as_ref().filter(|_| is_recent) else { return false };
+    let Some(refusals) = batch.refusals.as_ref() else { return false };
+    if !is_recent {
+        return false;
+    }
     let Some((stream, header)) = stream_of(batch) else { return false };
-    let is_retry = || {
-        let entries = refusals.entries.lock();
-        entries.current.contains_key(&stream) || entries.previous.contains_key(&stream)
-    };
-    header.base_sequence > 0 && !partition.lock().log.has_producer(stream.producer) && !is_retry()
+    if header.base_sequence <= 0 || partition.lock().log.has_producer(stream.producer) {
+        return false;
+    }
+    let entries = refusals.entries.lock();
+    let is_retry = entries.current.contains_key(&stream) || entries.previous.contains_key(&stream);
+    !is_retry
 }
 
 /// Returns `None` for a batch without sequence numbers or without a partition.

@@ -19,7 +19,6 @@ use super::lookups::Lookups;
 use super::schemas::SchemaCheck;
 use crate::data::DataPlane;
 
-/// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
 
 /// The scheduler decompresses records outside the memory budget. The size of all others is limited
@@ -32,7 +31,6 @@ pub trait WriteRights: Debug + Send + Sync {
     fn may_write(&self, topic: &str) -> bool;
 }
 
-/// Checks the records of one batch.
 pub(super) struct ScheduleCheck<'a> {
     pub(super) data_plane: &'a DataPlane,
     pub(super) lookups: &'a Lookups,
@@ -125,8 +123,8 @@ impl ScheduleCheck<'_> {
         targets: &mut Targets,
     ) -> Result<(), Refusal> {
         let invalid = |reason: String| Err(Refusal::Invalid(reason));
-        let is_implausible = |time: &Timestamp| time.is_implausible_at(self.now);
-        if let Some(time) = [deliver.due].into_iter().chain(deliver.expires).find(is_implausible) {
+        let mut times = [deliver.due].into_iter().chain(deliver.expires);
+        if let Some(time) = times.find(|time| time.is_implausible_at(self.now)) {
             return invalid(format!(
                 "The time {time} is before 1974; x-deliver-at and x-expires-at take Unix milliseconds, not seconds"
             ));
@@ -178,8 +176,8 @@ impl ScheduleCheck<'_> {
         let Some(rules) = rules else { return Ok(Ok(())) };
         let violation =
             SchemaCheck::new(self.data_plane, self.lookups, name, rules).violation(record)?;
-        let refusal = |reason| Refusal::Invalid(format!("Cannot deliver to {name}: {reason}"));
-        Ok(violation.map(refusal).map_or(Ok(()), Err))
+        let Some(reason) = violation else { return Ok(Ok(())) };
+        Ok(Err(Refusal::Invalid(format!("Cannot deliver to {name}: {reason}"))))
     }
 
     /// Another broker of a cluster may just have created what is missing.

@@ -173,7 +173,9 @@ impl SchemaCache {
         let subscribed = Arc::downgrade(&cache);
         context.metadata.subscribe(Box::new(move |old, new| {
             let id = |image: &Image| image.topic(SCHEMAS_TOPIC).map(|topic| topic.id);
-            if let Some(cache) = subscribed.upgrade().filter(|_| id(old) != id(new)) {
+            if let Some(cache) = subscribed.upgrade()
+                && id(old) != id(new)
+            {
                 cache.state.lock().clear();
             }
         }));
@@ -228,14 +230,14 @@ impl SchemaCache {
         if !guids.keys.is_empty() {
             of_guids = self.router.call_controller(guids).await.unwrap_or_default().into_iter();
         }
-        let with_result = |key: SchemaKey| {
+        let results = keys.into_iter().map(|key| {
             let code = match key.id {
                 SchemaId::Number(_) => of_numbers.next(),
                 SchemaId::Guid(_) => of_guids.next(),
             };
             (key, code.map_or(Registration::NotLoaded, Registration::from_code))
-        };
-        keys.into_iter().map(with_result).collect()
+        });
+        results.collect()
     }
 }
 

@@ -17,7 +17,6 @@ use super::schema_cache::SchemaKey;
 use super::{ProduceError, Unchecked};
 use crate::data::DataPlane;
 
-/// The most records that a rejection lists.
 const LISTED_MAX: usize = 100;
 
 /// The most ids that a check remembers.
@@ -152,9 +151,9 @@ impl FieldCheck<'_> {
     /// Returns `None` if the controller must be asked first.
     fn registration(&self, id: SchemaId) -> Option<Registration> {
         let data_plane = self.data_plane;
-        let cache = data_plane.schema_cache.as_ref();
-        let Some(cache) = cache.filter(|_| !data_plane.partitions.is_controller()) else {
-            return Some(Registration::of(data_plane, id, self.subject.as_deref()));
+        let cache = match data_plane.schema_cache.as_ref() {
+            Some(cache) if !data_plane.partitions.is_controller() => cache,
+            _ => return Some(Registration::of(data_plane, id, self.subject.as_deref())),
         };
         let key = SchemaKey { id, subject: self.subject.clone() };
         if cache.contains(&key) { Some(Registration::Registered) } else { self.lookups.schema(key) }

@@ -34,7 +34,6 @@ struct TransactionalProducer {
 /// A partition in which the transaction is not open yet.
 #[derive(Debug, PartialEq, Eq)]
 struct PendingVerification {
-    /// The index of the batch in the request.
     batch: usize,
     partition: TopicPartition,
     guard: VerificationGuard,
@@ -51,8 +50,8 @@ impl DataPlane {
             batch.transactional = transactional_header(batch, request.zstd_allowed);
         }
         let Ok(producer) = producer_of(&request.batches) else {
-            let reject = |_: &ProduceBatch| Err(ProduceError::SeveralProducers);
-            return Step::Now(request.batches.iter().map(reject).collect());
+            let rejected = request.batches.iter().map(|_| Err(ProduceError::SeveralProducers));
+            return Step::Now(rejected.collect());
         };
         let Some(producer) = producer else { return self.produce_admitted(request) };
         let written = request.batches.iter().filter_map(|batch| match &batch.partition {
@@ -63,13 +62,16 @@ impl DataPlane {
         self.partitions.orphaned_transactions.record_write(producer.id, written);
         let verifies = self.dynamic_config.get().transaction_partition_verification_enable;
         if transaction.version == TransactionVersion::V1 && !verifies {
-            let admit = |batch: &mut ProduceBatch| batch.admission = Ok(Admission::Unverified);
-            request.batches.iter_mut().for_each(admit);
+            for batch in &mut request.batches {
+                batch.admission = Ok(Admission::Unverified);
+            }
             return self.produce_admitted(request);
         }
         let txn_producer = TransactionalProducer { producer, transaction };
-        let is_closed = |batch: &ProduceBatch| matches!(batch.partition, Lookup::Closed(_));
-        if !request.batches.iter().any(|batch| is_closed(batch) && batch.transactional.is_some()) {
+        let must_open = request.batches.iter().any(|batch| {
+            matches!(batch.partition, Lookup::Closed(_)) && batch.transactional.is_some()
+        });
+        if !must_open {
             return self.verify_and_append(request, txn_producer);
         }
         let this = Arc::clone(self);
@@ -154,7 +156,8 @@ fn apply_results(
         let batch = &mut batches[verification.batch];
         batch.admission = result.map(|()| Admission::Joined(verification.guard));
         if let (Err(error), Lookup::Open(partition)) = (result, &batch.partition)
-            && let Some(header) = batch.transactional.filter(|_| !is_retriable(error))
+            && let Some(header) = batch.transactional
+            && !is_retriable(error)
         {
             partition.cancel_verification(header.producer_id, verification.guard);
         }
@@ -201,8 +204,10 @@ fn with_open_partitions(mut request: Produce) -> Produce {
         if let Lookup::Closed(closed) = &batch.partition
             && batch.transactional.is_some()
         {
-            let reject = |_| Lookup::Closed(closed.after_failed_open());
-            batch.partition = closed.ensure_open().map_or_else(reject, Lookup::Open);
+            batch.partition = match closed.ensure_open() {
+                Ok(partition) => Lookup::Open(partition),
+                Err(_) => Lookup::Closed(closed.after_failed_open()),
+            };
         }
     }
     request
@@ -216,21 +221,21 @@ fn start_verifications(
     txn_producer: &TransactionalProducer,
     now: Timestamp,
 ) -> Vec<PendingVerification> {
-    let begin = |(index, batch): (usize, &mut ProduceBatch)| {
-        let Lookup::Open(partition) = &batch.partition else { return None };
-        let sequence = batch.transactional?.base_sequence;
+    let mut pending = Vec::new();
+    for (index, batch) in batches.iter_mut().enumerate() {
+        let Lookup::Open(partition) = &batch.partition else { continue };
+        let Some(header) = batch.transactional else { continue };
+        let sequence = header.base_sequence;
         let version = txn_producer.transaction.version;
         match partition.start_verification(txn_producer.producer, sequence, version, now) {
-            Ok(guard) => Some(PendingVerification {
+            Ok(Some(guard)) => pending.push(PendingVerification {
                 batch: index,
                 partition: partition.name(),
-                guard: guard?,
+                guard,
             }),
-            Err(StaleEpoch) => {
-                batch.admission = Err(TransactionError::ProducerFenced);
-                None
-            }
+            Ok(None) => {}
+            Err(StaleEpoch) => batch.admission = Err(TransactionError::ProducerFenced),
         }
-    };
-    batches.iter_mut().enumerate().filter_map(begin).collect()
+    }
+    pending
 }

@@ -45,9 +45,7 @@ const UNCOUNTED_READS_MAX: usize = 32;
 /// A topic as the client identifies it: by name, or by id from Fetch v13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SessionTopic {
-    /// By name.
     Name(Arc<str>),
-    /// By id.
     Id(TopicId),
 }
 
@@ -61,7 +59,6 @@ pub struct SessionPartition {
 /// A client's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchParams {
-    /// The fetch offset.
     pub offset: Offset,
     /// The leader epoch known to the client, or -1.
     pub current_leader_epoch: LeaderEpoch,
@@ -79,11 +76,9 @@ pub struct SessionRequest {
     /// The session epoch: 0 for a full fetch that may open a session, -1 for one that closes it, or
     /// else the session's next epoch.
     pub epoch: i32,
-    /// The request identifies topics by id.
     pub uses_topic_ids: bool,
     /// The requested partitions; in an incremental fetch, those that were added or changed.
     pub asked: Vec<(SessionPartition, PartitionFetchParams)>,
-    /// The partitions to remove from the session.
     pub forgotten: Vec<SessionPartition>,
 }
 
@@ -105,7 +100,6 @@ pub enum SessionError {
 /// response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadSummary {
-    /// The size of the records.
     pub bytes: usize,
     /// The high watermark, or -1 on error.
     pub high_watermark: Offset,
@@ -199,7 +193,6 @@ struct Incremental {
     session: Arc<Mutex<FetchSession>>,
     changes: Arc<SessionChanges>,
     epoch: i32,
-    /// The memory charged for reading the partitions.
     memory: BytePermit,
     /// Some active partitions are left for the next fetch, so this one must not be delayed.
     is_partial: bool,
@@ -230,7 +223,6 @@ pub struct SessionResponse {
 /// The partitions included in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Included {
-    /// All partitions.
     All,
     /// Those whose flag is true.
     Marked(Vec<bool>),
