@@ -94,13 +94,17 @@ async fn run(member: Weak<Member>, clock: Arc<dyn env::Clock>, interval: Duratio
 /// Returns `None` if a broker does not respond. It would look idle, and get more partitions.
 async fn sample(context: &Context) -> Option<Sample> {
     let live = LiveBrokers::of(&context.metadata.image());
-    let request = |id| (id, context.router.call(id, ReportTraffic {}));
-    let calls = Vec::from_iter(live.iter().map(|live| request(live.broker_id)));
+    let mut calls = Vec::new();
+    for node in live.iter().map(|broker| broker.broker_id) {
+        calls.push((node, context.router.call(node, ReportTraffic {})));
+    }
     let time = context.router.clock().monotonic();
     let mut totals = HashMap::new();
     for (node, call) in calls {
-        let warn = |error: &_| warn!(%node, %error, "not balancing by load: a broker has not reported its traffic");
-        for LogTraffic { log, bytes } in call.await.inspect_err(warn).ok()? {
+        let traffic = call.await.inspect_err(|error| {
+            warn!(%node, %error, "not balancing by load: a broker has not reported its traffic");
+        });
+        for LogTraffic { log, bytes } in traffic.ok()? {
             totals.insert((log.log_id(), log.leader_epoch), bytes.max(0).cast_unsigned());
         }
     }

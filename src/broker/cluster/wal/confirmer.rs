@@ -58,8 +58,10 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
 
 /// An upload fails only when the incarnation has ended.
 fn is_stored(wal: &Wal, upload: &mut InFlight, timeout: Duration) -> bool {
-    let put = upload.put.as_ref().filter(|_| !Mistake::AcknowledgeBeforePutEnds.is_planted());
-    let Some(put) = put else { return true };
+    let Some(put) = upload.put.as_ref() else { return true };
+    if Mistake::AcknowledgeBeforePutEnds.is_planted() {
+        return true;
+    }
     let Some(Ok(PutOutcome { latency, place })) = put.wait(&wal.store, timeout) else {
         return false;
     };

@@ -54,7 +54,6 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
 struct Writer<'a> {
     wal: &'a Wal,
     uploads: Sender<InFlight>,
-    /// The number of `object`.
     number: u64,
     object: LogObject,
     /// Complete once `object` is confirmed.

@@ -52,10 +52,10 @@ impl Worker {
             Ok(won.inspect_err(|error| self.wal.incarnation.step_down(error))?)
         });
         // A log may have been deleted meanwhile, or won by another broker.
-        let is_open = |(topic, index): &LogId| {
-            matches!(self.registry.find_by_id(*topic, *index), Lookup::Open(_))
-        };
-        let unused = Vec::from_iter(imported.into_iter().filter(|log| !is_open(log)));
+        let mut unused = imported;
+        unused.retain(|(topic, index)| {
+            !matches!(self.registry.find_by_id(*topic, *index), Lookup::Open(_))
+        });
         self.note_unused(unused);
         files.remove_dir_all(&staging)?;
         let partitions = adopted?;

@@ -136,10 +136,10 @@ impl Cleanup {
     /// Waits until the WAL store is in use, so that its outage delays no other deletion.
     fn delete_rows(&mut self, now: Duration) -> io::Result<()> {
         let store = &self.storage.store;
-        let Some(wal_store) = store.wal_store().filter(|_| self.wal.attachment.is_attached())
-        else {
+        let Some(wal_store) = store.wal_store() else { return Ok(()) };
+        if !self.wal.attachment.is_attached() {
             return Ok(());
-        };
+        }
         if let Some(end) = self.rows_end {
             wal_store.delete_below(store, self.wal.incarnation.wal(), end)?;
             self.rows_end = None;
@@ -197,10 +197,7 @@ pub(super) fn delete_unused_wals(
     incarnation: &Incarnation,
     metadata: &MetadataStore,
 ) -> io::Result<Sweep> {
-    let is_exporting = || {
-        incarnation.kept_for_export().map(|kept| kept == Kept::Everything).map_err(io::Error::other)
-    };
-    if is_exporting()? {
+    if is_exporting(incarnation)? {
         return Ok(Sweep::Postponed);
     }
     let stored = wal::list(store)?;
@@ -227,7 +224,7 @@ pub(super) fn delete_unused_wals(
         remove_needed(&mut unused, &metadata.image());
     }
     // An export that has begun meanwhile may be from before the last adoption.
-    if is_exporting()? {
+    if is_exporting(incarnation)? {
         return Ok(Sweep::Postponed);
     }
     for id in unused {
@@ -238,6 +235,10 @@ pub(super) fn delete_unused_wals(
         wal::delete(store, id)?;
     }
     Ok(Sweep::Done)
+}
+
+fn is_exporting(incarnation: &Incarnation) -> io::Result<bool> {
+    incarnation.kept_for_export().map(|kept| kept == Kept::Everything).map_err(io::Error::other)
 }
 
 /// A log has its key before its first object, and its summary in the bucket until it is deleted.
@@ -258,13 +259,14 @@ pub(super) fn delete_unused_rows(
 }
 
 fn remove_needed(wals: &mut BTreeSet<WalId>, image: &Image) {
-    let registered =
-        image.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.wal());
-    let source_wals = image
-        .topics
-        .values()
-        .flat_map(|topic| &topic.partitions)
-        .filter_map(|partition| partition.source_wal())
-        .filter(|_| !Mistake::SweepSourceWals.is_planted());
-    registered.chain(source_wals).for_each(|needed| _ = wals.remove(&needed));
+    for broker in image.brokers.values().filter(|broker| !broker.fenced) {
+        wals.remove(&broker.wal());
+    }
+    for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
+        if let Some(source_wal) = partition.source_wal()
+            && !Mistake::SweepSourceWals.is_planted()
+        {
+            wals.remove(&source_wal);
+        }
+    }
 }

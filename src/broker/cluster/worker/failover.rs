@@ -14,7 +14,7 @@ use highwater_broker_peers::Routes;
 use highwater_env::{self as env, Step};
 use highwater_log::tiering::{LogImports, salvage};
 use highwater_metadata::leaders::LiveBrokers;
-use highwater_metadata::{Image, Topic, transitions};
+use highwater_metadata::transitions;
 use highwater_observe::info;
 use highwater_storage::remote::wal::{Extent, Section, SourceWal, SummaryWriter, WalId};
 use highwater_storage::remote::{Marker, Store, is_store_error};
@@ -72,17 +72,19 @@ impl Worker {
         write: Write<'_>,
         imports: &mut LogImports<'_>,
     ) -> Result<Vec<Obstacle>, WorkError> {
-        let copy = |(wal, partitions): (&WalId, _)| {
+        let mut obstacles = Vec::new();
+        for (wal, partitions) in source_wals {
             let store = self.store_for_reading(*wal, source_wals);
-            self.copy_source_wal(&store, *wal, partitions, write, imports)
-        };
-        source_wals.iter().map(copy).collect()
+            obstacles.push(self.copy_source_wal(&store, *wal, partitions, write, imports)?);
+        }
+        Ok(obstacles)
     }
 
     /// Stalled reads give way to the rest of `attempt`, to any later takeover, and to joining.
     fn store_for_reading(&self, source_wal: WalId, attempt: &Adoptions) -> Store {
-        let planned = self.failovers().into_keys().filter(|_| self.has_joined);
-        let known = planned.filter(|wal| *wal == source_wal || !attempt.contains_key(wal));
+        let planned = self.failovers().into_keys();
+        let known = planned
+            .filter(|wal| self.has_joined && (*wal == source_wal || !attempt.contains_key(wal)));
         self.storage.store.with_interruption(Box::new(self.other_takeover(known.collect())))
     }
 
@@ -140,13 +142,13 @@ impl Worker {
     }
 
     fn has_any_moved(&self, partitions: &Partitions) -> bool {
-        let image = self.metadata.refresh().map(|()| self.metadata.image());
-        let epoch = |topic: &Topic, index| topic.partition(index).map(|state| state.leader_epoch);
-        let has_moved = |image: &Image, (topic, index): &(Arc<Topic>, _)| {
-            image.topic_by_id(topic.id).and_then(|current| epoch(current, *index))
-                != epoch(topic, *index)
-        };
-        image.is_ok_and(|image| partitions.iter().any(|partition| has_moved(&image, partition)))
+        let Ok(()) = self.metadata.refresh() else { return false };
+        let image = self.metadata.image();
+        partitions.iter().any(|(topic, index)| {
+            let before = topic.partition(*index);
+            let current = image.topic_by_id(topic.id).and_then(|topic| topic.partition(*index));
+            current.map(|state| state.leader_epoch) != before.map(|state| state.leader_epoch)
+        })
     }
 }
 

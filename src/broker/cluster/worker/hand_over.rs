@@ -108,11 +108,6 @@ impl Leader {
     }
 
     fn after(mut self, outcome: &Outcome, now: Duration) -> Self {
-        let next_delay = |backoff: &mut Backoff| {
-            let delay = backoff.delay();
-            backoff.double();
-            delay
-        };
         let delay = match outcome {
             Outcome::Moved => return Self { round_timeout: self.round_timeout, ..Self::new(now) },
             Outcome::NothingReady => {
@@ -267,8 +262,10 @@ impl Worker {
         let store = self.storage.store.with_interruption(Box::new(takeover));
         let read = |visit: Write<'_>| {
             let losses = salvage_adopted(&store, object, &log_ids(partitions), visit)?;
-            let damage = |loss| io::Error::new(io::ErrorKind::InvalidData, format!("{loss}"));
-            losses.values().flatten().next().map_or(Ok(()), |loss| Err(damage(loss)))
+            match losses.values().flatten().next() {
+                Some(loss) => Err(io::Error::new(io::ErrorKind::InvalidData, loss.to_string())),
+                None => Ok(()),
+            }
         };
         let is_in_summary = self.needs_summary_for(partitions);
         self.adopt(|this, imports| {
@@ -336,4 +333,11 @@ impl Worker {
         }
         Ok(logs)
     }
+}
+
+/// Returns the current delay, and doubles the next one.
+fn next_delay(backoff: &mut Backoff) -> Duration {
+    let delay = backoff.delay();
+    backoff.double();
+    delay
 }

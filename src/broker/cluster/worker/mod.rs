@@ -156,18 +156,10 @@ impl Worker {
         registry: &Arc<PartitionRegistry>,
     ) -> bool {
         let plan = Plan::of(image, node);
-        let is_served = |topic: &Arc<Topic>| {
-            let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-            let mut led = states.filter(|(_, state)| state.leader == node);
-            led.all(|(index, _)| match registry.find(topic, index) {
-                Lookup::Open(partition) => !partition.is_released(),
-                other => !other.lacks_leader(),
-            })
-        };
         plan::failovers(image, node).is_empty()
             && plan.hand_overs.is_empty()
             && plan.is_controller == registry.is_controller()
-            && image.topics.values().all(is_served)
+            && image.topics.values().all(|topic| serves_led_partitions(registry, topic, node))
     }
 
     /// Returns the thread that applies the metadata of other brokers.
@@ -176,7 +168,9 @@ impl Worker {
         self.metadata.subscribe(Box::new(move |old, new| {
             let is_same =
                 Arc::ptr_eq(&old.topics, &new.topics) && Arc::ptr_eq(&old.brokers, &new.brokers);
-            if let Some(wal) = wal.upgrade().filter(|_| !is_same) {
+            if let Some(wal) = wal.upgrade()
+                && !is_same
+            {
                 wal.queue.wake();
                 wal.note_moves();
             }
@@ -194,7 +188,7 @@ impl Worker {
         self.has_joined = true;
         let wal = Arc::clone(&self.wal);
         let metadata = Arc::clone(&self.metadata);
-        let follow = move || {
+        spawn_thread("metadata", move || {
             let StopOnDrop(wal) = &StopOnDrop(wal);
             let mut members = members;
             while wal
@@ -205,8 +199,7 @@ impl Worker {
             {
                 wal.queue.wake();
             }
-        };
-        spawn_thread("metadata", follow)
+        })
     }
 
     /// Runs until the incarnation ends.
@@ -327,4 +320,17 @@ impl Worker {
         // The receiver ends only with the incarnation.
         let _ = self.unused.send(unused);
     }
+}
+
+fn serves_led_partitions(
+    registry: &Arc<PartitionRegistry>,
+    topic: &Arc<Topic>,
+    node: BrokerId,
+) -> bool {
+    let states = (0..).map(PartitionIndex::new).zip(&topic.partitions);
+    let mut led = states.filter(|(_, state)| state.leader == node);
+    led.all(|(index, _)| match registry.find(topic, index) {
+        Lookup::Open(partition) => !partition.is_released(),
+        other => !other.lacks_leader(),
+    })
 }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker_partitions::background::tiering::Task;
-use highwater_broker_partitions::partition::Partition;
 use highwater_env::{Mistake, is_resource_exhausted};
 use highwater_log::tiering::TierError;
 use highwater_observe::warn;
@@ -85,10 +84,9 @@ impl Worker {
             true => 0,
             false => carried_bytes_max(self.wal.queue.unsummarized_bytes(), self.replay_bytes),
         };
-        let with_size =
-            |partition: Arc<Partition>| (partition.offsets().view.export_bytes(), partition);
+        let open = self.registry.open_partitions().into_iter();
         let mut sized: Vec<_> =
-            self.registry.open_partitions().into_iter().map(with_size).collect();
+            open.map(|partition| (partition.offsets().view.export_bytes(), partition)).collect();
         sized.sort_unstable_by_key(|(bytes, _)| *bytes);
         let mut carried = 0;
         let is_carried = |(bytes, _): &(u64, _)| {
@@ -135,14 +133,15 @@ impl Worker {
         let now = self.wal.incarnation.clock().monotonic();
         let is_round_late =
             self.leaders.next_round().is_some_and(|round| round + ROUND_DELAY_MAX <= now);
-        let has_moves = || {
-            !self.postponed.due(self.failovers()).is_empty() || !self.plan().hand_overs.is_empty()
-        };
         self.members.has_changed().unwrap_or(true)
             || self.outgoing.has_expired()
             || self.postponed.next_retry().is_some_and(|retry| retry <= now)
             || !self.wal.stand_in_requests.lock().is_empty()
-            || (self.wal.queue.is_woken() || is_round_late) && has_moves()
+            || (self.wal.queue.is_woken() || is_round_late) && self.has_due_moves()
+    }
+
+    fn has_due_moves(&self) -> bool {
+        !self.postponed.due(self.failovers()).is_empty() || !self.plan().hand_overs.is_empty()
     }
 
     /// Writes and commits a summary with the open logs, and with whatever `extend` adds.
