@@ -114,15 +114,12 @@ pub struct Broker {
     pub settings: Arc<BrokerSettings>,
     /// The effective config: the static config with dynamic overrides applied.
     pub dynamic_config: Arc<DynamicConfig>,
-    /// The cluster metadata.
     pub metadata: Arc<MetadataStore>,
-    /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
     /// The share of the budget for large responses.
     pub response_memory: Arc<ResponseMemory>,
     /// The share of the budget for coordinator state.
     pub coordinator_memory: Arc<StateMemory>,
-    /// The broker's metrics.
     pub metrics: Arc<Metrics>,
     /// The state reported by health probes.
     pub health: Arc<Health>,
@@ -131,7 +128,6 @@ pub struct Broker {
     pub admin_permits: Arc<Semaphore>,
     /// The partitions used since startup.
     pub partitions: Arc<PartitionRegistry>,
-    /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
     /// The partition moves between log directories.
     pub moves: Arc<Moves>,

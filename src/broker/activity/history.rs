@@ -246,10 +246,6 @@ impl Sample {
 impl Counters {
     /// The totals since startup.
     pub(crate) fn read(metrics: &Metrics) -> Self {
-        let total = |counter: &Counter| counter.get().cast_signed();
-        let buckets = |histogram: &DurationHistogram| {
-            histogram.bucket_counts().into_iter().map(u64::cast_signed).collect()
-        };
         Self {
             records_in: total(&metrics.messages_in),
             bytes_in: total(&metrics.bytes_in),
@@ -279,4 +275,12 @@ impl Counters {
             fsync_latency: buckets(&self.fsync_latency, &other.fsync_latency),
         }
     }
+}
+
+fn total(counter: &Counter) -> i64 {
+    counter.get().cast_signed()
+}
+
+fn buckets(histogram: &DurationHistogram) -> Vec<i64> {
+    histogram.bucket_counts().into_iter().map(u64::cast_signed).collect()
 }

@@ -71,8 +71,9 @@ pub(super) fn add_absent(
             let Some(topic) = image.topic(name.topic.as_str()) else { continue };
             let Some(state) = topic.partition(name.partition) else { continue };
             // An unfinished move leaves checkpoint entries, but no manifest entry, in its target.
-            let is_listed = |directory: &Arc<LogDir>| directory.manifest().topic_of(name).is_some();
-            if !recorded.contains_key(name) && directories.iter().any(is_listed) {
+            if !recorded.contains_key(name)
+                && directories.iter().any(|directory| directory.manifest().topic_of(name).is_some())
+            {
                 continue;
             }
             // If the metadata names an unavailable log directory, the log may be there.
@@ -82,7 +83,7 @@ pub(super) fn add_absent(
             };
             let had_log = directory.had_log(name, topic.id)
                 || directory.has_held_batches(topic.id, name.partition);
-            if let Some(location) = location.filter(|_| had_log) {
+            if had_log && let Some(location) = location {
                 found.insert(name.clone(), Arc::clone(location));
                 absent.push(name.clone());
             }

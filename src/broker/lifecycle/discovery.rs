@@ -37,7 +37,6 @@ use super::{OpenBroker, PartitionLocations};
 pub(super) struct Discovered {
     pub(super) placement: Placement,
     pub(super) sync_threads: SyncThreads,
-    /// Interrupted moves to resume.
     pub(super) moves: Vec<Arc<Move>>,
     /// Partitions that had a log but have no directory.
     pub(super) absent: Vec<TopicPartition>,

@@ -48,11 +48,13 @@ pub fn reject_displaced_logs(
     if !image.broker(node).is_some_and(|broker| broker.is_by_highwater()) {
         return Ok(());
     }
-    let is_usable = |id| directories.iter().any(|directory| directory.id == Some(id));
     let displaced = find_displaced(files, directories, image, node);
-    let unavailable = || displaced.iter().filter(|log| !is_usable(log.assigned));
-    if let Some(first) = unavailable().find(|log| !given_up.contains(&log.assigned.to_string())) {
-        let ids = BTreeSet::from_iter(unavailable().map(|log| log.assigned.to_string()));
+    let mut unavailable = Vec::from_iter(&displaced);
+    unavailable.retain(|log| directories.iter().all(|usable| usable.id != Some(log.assigned)));
+    if let Some(first) =
+        unavailable.iter().find(|log| !given_up.contains(&log.assigned.to_string()))
+    {
+        let ids = BTreeSet::from_iter(unavailable.iter().map(|log| log.assigned.to_string()));
         let reason = format!(
             "it belongs to the log directory with the id {}, which is unavailable and may hold \
              newer acknowledged records. Mount or repair that directory. If it is lost for good, \
@@ -119,11 +121,11 @@ fn find_displaced<'a>(
         let held = directory.partitions.iter().filter(|name| names.contains(**name));
         roots.extend(held.map(|name| ((*name, directory.id), directory.path)));
     }
-    let has_original = |topic: TopicId, log: &DisplacedLog<'a>| {
-        let root = roots.get(&(log.name, Some(log.assigned)));
-        root.is_some_and(|root| is_log_of(files, &root.join(log.name.to_string()), topic))
-    };
-    displaced.retain(|(topic, log)| !has_original(*topic, log));
+    displaced.retain(|(topic, log)| {
+        let Some(root) = roots.get(&(log.name, Some(log.assigned))) else { return true };
+        let has_original = is_log_of(files, &root.join(log.name.to_string()), *topic);
+        !has_original
+    });
     displaced.into_iter().map(|(_, log)| log).collect()
 }
 

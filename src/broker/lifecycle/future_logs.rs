@@ -43,11 +43,9 @@ enum RecoveryAction {
 /// The facts that determine the action for a future log.
 #[derive(Clone, Copy, Debug)]
 struct FutureLogState {
-    /// The log directory that holds the future log.
     future_dir: DirectoryId,
     /// The log directory that holds the current log, if any.
     current_dir: Option<DirectoryId>,
-    /// The log directory that the metadata assigns.
     assigned_dir: Option<DirectoryId>,
     /// Some log directory could not be read.
     some_failed: bool,

@@ -94,16 +94,9 @@ impl Broker {
 
         let registry = &*self.partitions;
         let metadata = &*self.metadata;
-        let records = || -> i64 {
-            registry
-                .open_partitions()
-                .iter()
-                .map(|partition| partition.offsets().view.log_end.get())
-                .sum()
-        };
         for _ in 0..ATTEMPTS_MAX {
             // The logs are read one after the other, so none may change meanwhile.
-            let before = records();
+            let before = self.sum_of_log_end_offsets();
             let mut writer = SummaryWriter::new(storage, id, 0);
             let EncodedSnapshot { end, epoch, bytes } = metadata.snapshot();
             writer.add(&Section::MetadataSnapshot { end, epoch, bytes: &bytes })?;
@@ -111,11 +104,16 @@ impl Broker {
                 Ok(writer.add(section)?)
             })?;
             writer.finish()?;
-            if records() == before {
+            if self.sum_of_log_end_offsets() == before {
                 return Ok(());
             }
         }
         Err(io::Error::other("the logs keep changing"))
+    }
+
+    fn sum_of_log_end_offsets(&self) -> i64 {
+        let partitions = self.partitions.open_partitions();
+        partitions.iter().map(|partition| partition.offsets().view.log_end.get()).sum()
     }
 
     fn upload_all(&self, partition: &Arc<Partition>) -> io::Result<()> {

@@ -38,15 +38,12 @@ pub struct OpenBroker {
     pub env: Env,
     /// The broker config, including the dynamic overrides in the metadata.
     pub settings: Arc<BrokerSettings>,
-    /// The open metadata store.
     pub metadata: Arc<MetadataStore>,
     /// The log directories, locked and open, in the order of `log.dirs`.
     pub directories: Vec<LogDirectory>,
     /// The log directories that are unusable. Their partitions are offline.
     pub failed_directories: Vec<FailedDirectory>,
-    /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
-    /// The broker's metrics.
     pub metrics: Arc<Metrics>,
     /// The state reported by health probes.
     pub health: Arc<Health>,

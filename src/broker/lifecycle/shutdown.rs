@@ -124,7 +124,7 @@ impl Broker {
             // next startup must recover the directory again.
             let recovered =
                 !directory.needs_recovery() || self.partitions.unopened(directory).is_empty();
-            let closed = directory.close(mark.filter(|_| recovered));
+            let closed = directory.close(if recovered { mark } else { None });
             outcome = outcome.and(
                 closed.map_err(|error| CloseError::Mark(directory.path().to_path_buf(), error)),
             );

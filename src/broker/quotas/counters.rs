@@ -129,15 +129,12 @@ impl Counters {
     /// Returns the tenant to count under, and the memory for its counter.
     fn allocate(&self, account: &Account, now: Duration) -> (Tenant, BytePermit) {
         let tenant = &account.id.1;
-        let reserve = || {
-            let has_room = self.by_tenant.len() < COUNTERS_MAX;
-            has_room.then(|| self.pool.try_take(COUNTER_BYTES + tenant.name_bytes())).flatten()
-        };
-        let evict_and_reserve = || {
-            self.eviction.is_due(now).then(|| self.drop_unused(now, Duration::ZERO))?;
-            reserve()
-        };
-        if let Some(memory) = reserve().or_else(evict_and_reserve) {
+        let mut reserved = self.reserve_counter(tenant);
+        if reserved.is_none() && self.eviction.is_due(now) {
+            self.drop_unused(now, Duration::ZERO);
+            reserved = self.reserve_counter(tenant);
+        }
+        if let Some(memory) = reserved {
             return (tenant.clone(), memory);
         }
         self.overflows.fetch_add(1, Relaxed);
@@ -148,6 +145,13 @@ impl Counters {
         let mut memory = self.pool.empty_permit();
         memory.resize(COUNTER_BYTES);
         (Tenant::Overflow(hash % OVERFLOW_COUNTERS), memory)
+    }
+
+    fn reserve_counter(&self, tenant: &Tenant) -> Option<BytePermit> {
+        if self.by_tenant.len() >= COUNTERS_MAX {
+            return None;
+        }
+        self.pool.try_take(COUNTER_BYTES + tenant.name_bytes())
     }
 
     fn expire(&self, now: Duration) {

@@ -80,11 +80,11 @@ impl AclEditor {
         let broker = self.session.broker();
         let _changes = broker.admin.lock_changes();
         let has_ranges = cidr_acls_supported(broker.metadata.image().metadata_version());
-        let check = |acl: Result<Acl, InvalidAcl>| match acl? {
+        let checked = requested.into_iter().map(|acl| match acl? {
             acl if acl.host.is_range() && !has_ranges => Err(AclError::RangesUnsupported),
             acl => Ok(acl),
-        };
-        let checked: Vec<_> = requested.into_iter().map(check).collect();
+        });
+        let checked: Vec<_> = checked.collect();
         let existing = self.authorizer.acls();
         let mut seen = HashSet::new();
         let valid = checked.iter().flatten();

@@ -201,7 +201,6 @@ fn error_codes(reply: &GroupReply) -> HashMap<(&str, i32), VecDeque<i16>> {
     codes
 }
 
-/// Joins the first few entries.
 pub(super) fn list_partitions(mut entries: impl Iterator<Item = String>) -> String {
     let mut listed: Vec<_> = entries.by_ref().take(PARTITIONS_MAX).collect();
     listed.extend(entries.next().map(|_| "...".to_owned()));

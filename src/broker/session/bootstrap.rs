@@ -45,7 +45,6 @@ impl ClientHints {
 }
 
 impl Session {
-    /// Records the client software that ApiVersions names.
     pub fn record_client_software(&self, name: &str, version: &str) {
         let bounded = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
         if !name.is_empty() {
@@ -60,7 +59,6 @@ impl Session {
         }
     }
 
-    /// Records that the caller has requested a producer id.
     pub fn record_producer(&self, client_id: &str) {
         self.inner.hints.is_producer.store(true, Relaxed);
         self.record_bootstrap(client_id);

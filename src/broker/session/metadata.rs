@@ -122,7 +122,6 @@ impl MetadataView {
         Ok(found)
     }
 
-    /// Finds a partition in order to describe it.
     pub fn partition_for_describe(
         &self,
         topic: TopicRef<'_>,

@@ -199,7 +199,6 @@ impl SessionFactory {
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub principal: Principal,
-    /// The client's address.
     pub address: SocketAddr,
     pub listener: ListenerId,
     /// What a Kafka client has logged in with. The principal of a token is its owner.
@@ -256,12 +255,10 @@ impl Session {
         &self.broker().env.clock
     }
 
-    /// One pool of the broker's memory budget.
     pub fn memory_pool(&self, pool: Pool) -> Arc<ByteBudget> {
         self.broker().budget.pool(pool)
     }
 
-    /// The memory for large responses.
     pub fn response_memory(&self) -> &ResponseMemory {
         &self.broker().response_memory
     }

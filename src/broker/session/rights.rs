@@ -150,7 +150,6 @@ impl Session {
         Operation::ALL.iter().filter(allowed).map(bit).sum()
     }
 
-    /// The number of denials since startup.
     pub fn denials(&self) -> u64 {
         self.subject().map_or(0, |subject| subject.authorizer.denials())
     }

@@ -18,10 +18,10 @@ impl Session {
         let shards = coordinators.own_shards::<M>();
         let (folded, visited) = coordinators.fold_each_of(&shards, initial, visit).await;
         // Its next coordinator may have been asked before it had the shard.
-        let as_failure = |error| match error {
-            CallError::GivenUp if self.leaders_can_move() => CallError::NotAvailable,
-            error => error,
-        };
-        (folded, visited.into_iter().map(|shard| shard.map_err(as_failure)).collect())
+        let visited = visited.into_iter().map(|shard| match shard {
+            Err(CallError::GivenUp) if self.leaders_can_move() => Err(CallError::NotAvailable),
+            shard => shard,
+        });
+        (folded, visited.collect())
     }
 }

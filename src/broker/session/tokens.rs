@@ -67,11 +67,11 @@ impl Session {
         let store = self.token_store()?;
         let image = self.broker().metadata.image();
         let visible = image.tokens().filter(|token| is_wanted(token) && self.may_see(token));
-        let with_hmac = |token: DelegationToken| {
+        let with_hmacs = visible.map(|token| {
             let hmac = store.key.hmac(&token.id);
             (token, hmac)
-        };
-        Ok(visible.map(with_hmac).collect())
+        });
+        Ok(with_hmacs.collect())
     }
 
     fn may_see(&self, token: &DelegationToken) -> bool {

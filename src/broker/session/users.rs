@@ -19,7 +19,6 @@ use highwater_security::sasl::{
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
 
 impl Session {
-    /// Every listener that uses SASL.
     pub fn sasl_listeners(&self) -> &[Arc<SaslListener>] {
         self.broker().sasl.get().map_or(&[], |listeners| listeners.all())
     }

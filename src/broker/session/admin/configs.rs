@@ -61,8 +61,12 @@ impl Session {
             checked.map(|(change, shape)| self.reject_change(change, shape)).collect();
         let mut are_admitted = rejections.iter().map(Option::is_none);
         request.resources.retain(|_| are_admitted.next() == Some(true));
-        let changes = request.resources.iter().filter(|_| request.mode == Mode::Apply);
-        let keys: Vec<_> = changes.map(|change| describe_keys(&change.change)).collect();
+        let keys: Vec<_> = match request.mode {
+            Mode::Apply => {
+                request.resources.iter().map(|change| describe_keys(&change.change)).collect()
+            }
+            Mode::ValidateOnly => Vec::new(),
+        };
         let outcomes = self.broker().admin().alter_configs(request);
         for (outcome, keys) in
             outcomes.iter().zip(keys).filter(|(outcome, _)| outcome.result.is_ok())
@@ -70,9 +74,13 @@ impl Session {
             let ResourceName { kind, name } = &outcome.resource;
             self.audit_with("changed configs", format_args!("{kind:?}:{name}"), keys);
         }
+        let admitted = rejections.iter().filter(|rejection| rejection.is_none());
+        debug_assert_eq!(outcomes.len(), admitted.count(), "one outcome per admitted resource");
         let mut outcomes = outcomes.into_iter();
-        let mut next = || Ok(outcomes.next().expect("one outcome per resource"));
-        rejections.into_iter().map(|rejection| rejection.unwrap_or_else(&mut next)).collect()
+        let results = rejections.into_iter().map(|rejection| {
+            rejection.unwrap_or_else(|| Ok(outcomes.next().expect("one outcome per resource")))
+        });
+        results.collect()
     }
 
     /// The result for a change that is malformed or denied.
@@ -94,11 +102,11 @@ fn describe_keys(change: &KeyChange) -> String {
     const KEYS_MAX: usize = 32;
     let (prefix, keys): (_, Vec<_>) = match change {
         KeyChange::Incremental(keys) => {
-            let describe = |(key, operation): &(String, ConfigOperation)| match operation {
+            let described = keys.iter().take(KEYS_MAX).map(|(key, operation)| match operation {
                 ConfigOperation::Delete => format!("{key} (removed)"),
                 _ => key.clone(),
-            };
-            ("", keys.iter().take(KEYS_MAX).map(describe).collect())
+            });
+            ("", described.collect())
         }
         KeyChange::Replace(keys) => {
             ("replaced all by: ", keys.iter().take(KEYS_MAX).map(|(key, _)| key.clone()).collect())
@@ -107,7 +115,6 @@ fn describe_keys(change: &KeyChange) -> String {
     format!("{prefix}{}", keys.join(", "))
 }
 
-/// The resource whose ACLs protect the configs of `resource`.
 fn acl_resource(resource: &ResourceName) -> Resource<'_> {
     match resource.kind {
         ResourceType::Topic => Resource::topic(&resource.name),

@@ -79,9 +79,11 @@ impl Session {
         directories: &'a mut [DirectoryUsage],
         partition: &PartitionState,
     ) -> Option<&'a mut DirectoryUsage> {
-        match partition.directory_of(self.node_id()).filter(|_| !self.disk_is_cache()) {
-            Some(id) => directories.iter_mut().find(|directory| directory.id == id),
-            None => directories.first_mut(),
+        match partition.directory_of(self.node_id()) {
+            Some(id) if !self.disk_is_cache() => {
+                directories.iter_mut().find(|directory| directory.id == id)
+            }
+            _ => directories.first_mut(),
         }
     }
 }

@@ -104,10 +104,10 @@ impl Session {
         let mut refused = Vec::new();
         request.topics.retain(|growth| {
             let count = usize::try_from(growth.count).unwrap_or(0);
-            let topic = image.topic(&growth.name).filter(|_| mentions[&growth.name] == 1);
-            let Some(topic) = topic.filter(|topic| count > topic.partitions.len()) else {
+            let Some(topic) = image.topic(&growth.name) else { return true };
+            if mentions[&growth.name] != 1 || count <= topic.partitions.len() {
                 return true;
-            };
+            }
             let error = match has_pending_ids(&self.broker().schedules, topic) {
                 Some(false) => return true,
                 Some(true) => GrowthError::PendingScheduleIds,
@@ -217,7 +217,6 @@ impl Session {
             || self.authorize(Operation::Create, Resource::topic(topic)).is_ok()
     }
 
-    /// The effective `num.partitions`.
     pub fn default_partition_count(&self) -> usize {
         usize::try_from(self.broker().dynamic_config.get().num_partitions).unwrap_or(0)
     }

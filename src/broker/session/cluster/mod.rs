@@ -168,8 +168,10 @@ impl<'a> Topology<'a> {
     pub fn controller(&self) -> BrokerId {
         let controller = self.cluster.and_then(Image::controller);
         let router = &self.session.broker().router;
-        let is_usable = |id: &BrokerId| self.node(*id).is_some() && router.is_reachable(*id);
-        controller.filter(is_usable).unwrap_or(self.session.node_id())
+        match controller {
+            Some(id) if self.node(id).is_some() && router.is_reachable(id) => id,
+            _ => self.session.node_id(),
+        }
     }
 
     /// The broker that has the shard of `key` in the coordinator `M`, even while it is adopting it.

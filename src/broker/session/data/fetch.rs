@@ -83,14 +83,15 @@ impl Session {
 
     /// Whether a fetch needs Read on the topic, and whether it needs ClusterAction.
     fn rights_to_fetch(&self, reader: Reader, topic: &SessionTopic) -> (bool, bool) {
-        let is_delayed = || {
-            let lookup = self.find(topic.into(), PartitionIndex::new(0));
-            lookup.topic().is_some_and(|topic| topic.policy().delivery.delay_ms() > 0)
-        };
         match reader {
             Reader::Consumer => (true, false),
             Reader::Replica => (false, true),
-            Reader::Mirror => (true, is_delayed()),
+            Reader::Mirror => {
+                let lookup = self.find(topic.into(), PartitionIndex::new(0));
+                let is_delayed =
+                    lookup.topic().is_some_and(|topic| topic.policy().delivery.delay_ms() > 0);
+                (true, is_delayed)
+            }
         }
     }
 

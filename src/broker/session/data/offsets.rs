@@ -83,18 +83,20 @@ impl Session {
         timeout: Duration,
     ) -> Step<Vec<DeletionResult>> {
         let mut requested = Vec::new();
-        let find = |deletion: RecordDeletion<'t>| {
-            let found = self.find_for_delete(&deletion);
-            let topic = TopicName::new(deletion.topic).ok().filter(|_| found.1.is_none());
+        let mut found = Vec::new();
+        let mut refusals = Vec::new();
+        for deletion in deletions {
+            let (target, refusal) = self.find_for_delete(&deletion);
+            let topic = if refusal.is_none() { TopicName::new(deletion.topic).ok() } else { None };
             requested.push((topic, deletion.partition));
-            found
-        };
-        let (deletions, refusals): (Vec<_>, Vec<_>) = deletions.map(find).unzip();
+            found.push(target);
+            refusals.push(refusal);
+        }
         let session = self.clone();
         let deleted = if self.routes_to_leaders() {
-            self.delete_records_on_leaders(&deletions, timeout)
+            self.delete_records_on_leaders(&found, timeout)
         } else {
-            self.broker().data_plane.delete_records(deletions, timeout).map(|results| {
+            self.broker().data_plane.delete_records(found, timeout).map(|results| {
                 results.into_iter().map(|result| result.map_err(LeaderError::Failed)).collect()
             })
         };

@@ -57,9 +57,10 @@ impl Session {
         else {
             return None;
         };
-        partition
-            .schedule_progress()
-            .filter(|_| self.allows(Operation::Read, Resource::topic(topic)))?;
+        partition.schedule_progress()?;
+        if !self.allows(Operation::Read, Resource::topic(topic)) {
+            return None;
+        }
         let found = partition.query_schedule_index(move |index| index.find_id(&id));
         self.clock().timeout(INDEX_TIMEOUT, found).await.ok()?.ok()?.ok()
     }
@@ -72,14 +73,17 @@ impl Session {
     ) -> BoxFuture<Vec<Option<PendingSchedules>>> {
         let broker = self.broker();
         let image = self.broker().metadata.image();
-        let find = |&(name, index): &(&str, PartitionIndex)| {
+        let mut items = Vec::with_capacity(partitions.len());
+        for &(name, index) in partitions {
             let is_allowed = self.allows(Operation::Describe, Resource::topic(name));
             // No topic has the zero id.
-            let topic_id =
-                image.topic(name).filter(|_| is_allowed).map_or(Uuid::ZERO, |topic| topic.id);
-            PartitionRef { topic_id, index }
-        };
-        let items = partitions.iter().map(find).map(|partition| (partition, partition)).collect();
+            let topic_id = match image.topic(name) {
+                Some(topic) if is_allowed => topic.id,
+                _ => Uuid::ZERO,
+            };
+            let partition = PartitionRef { topic_id, index };
+            items.push((partition, partition));
+        }
         let call = broker
             .router
             .call_leaders(&image, items, |partitions| DescribeSchedules { partitions });

@@ -91,10 +91,10 @@ fn added_partitions<'a>(
         let topic = image.topic(known[0].partition.topic.as_str());
         let topic = topic.filter(|topic| topic.partitions.len() > known.len())?;
         let all = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
-        let is_added = |index: &PartitionIndex| {
+        let added = all.filter(|index| {
             known.binary_search_by_key(index, |entry| entry.partition.partition).is_err()
-        };
-        Some((&**topic, all.filter(is_added).collect()))
+        });
+        Some((&**topic, added.collect()))
     });
     added.collect()
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use highwater_types::BrokerId;
 
-use crate::session::{Node, Session};
+use crate::session::Session;
 
 #[derive(Debug)]
 pub struct ClusterStats {
@@ -32,7 +32,10 @@ impl Session {
     /// `None` on a single node. Visits every partition.
     pub fn cluster_stats(&self) -> Option<ClusterStats> {
         let broker = self.broker();
-        let storage = broker.partitions.remote_storage().filter(|_| self.disk_is_cache())?;
+        let storage = broker.partitions.remote_storage()?;
+        if !self.disk_is_cache() {
+            return None;
+        }
         Some(ClusterStats {
             brokers: self.member_stats(),
             store: storage.store.url().to_string(),
@@ -49,16 +52,16 @@ impl Session {
         }
         let topology = self.topology(&metadata);
         let controller = metadata.image.controller();
-        let stats = |node: Node<'_>| MemberStats {
+        let mut nodes = [topology.nodes(), topology.fenced_nodes()].concat();
+        nodes.sort_unstable_by_key(|node| node.id);
+        let stats = nodes.into_iter().map(|node| MemberStats {
             id: node.id,
             address: format!("{}:{}", node.host, node.port),
             rack: node.rack.map(str::to_owned),
             is_fenced: topology.node(node.id).is_none(),
             is_controller: controller == Some(node.id),
             partitions_led: led.get(&node.id).copied().unwrap_or(0),
-        };
-        let mut nodes = [topology.nodes(), topology.fenced_nodes()].concat();
-        nodes.sort_unstable_by_key(|node| node.id);
-        nodes.into_iter().map(stats).collect()
+        });
+        stats.collect()
     }
 }

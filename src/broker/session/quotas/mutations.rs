@@ -75,14 +75,14 @@ impl Session {
         }
         let metadata = self.metadata();
         let find = |topic: &TopicToDelete| match &topic.name {
-            Some(name) => metadata.topic(TopicRef::Name(name)).filter(|_| topic.id.is_zero()),
+            Some(name) if topic.id.is_zero() => metadata.topic(TopicRef::Name(name)),
+            Some(_) => None,
             None => metadata.topic(TopicRef::Id(topic.id)),
         };
         let mut listings = HashMap::new();
-        topics
-            .iter()
-            .filter_map(find)
-            .for_each(|topic| *listings.entry(topic.id).or_insert(0) += 1);
+        for found in topics.iter().filter_map(find) {
+            *listings.entry(found.id).or_insert(0) += 1;
+        }
         let mut rejected = Vec::new();
         topics.retain(|topic| match find(topic).filter(|found| listings[&found.id] == 1) {
             Some(found) if !self.admit_mutation(found.partitions.len(), over_quota) => {

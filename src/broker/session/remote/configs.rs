@@ -107,7 +107,7 @@ impl Session {
         // Types and descriptions are the same on every broker.
         let own = own_configs(self.broker(), Vec::new());
         let own: HashMap<&str, _> = own.iter().map(|config| (&*config.name, config)).collect();
-        let described = |config: OwnConfig| {
+        let described = configs.into_iter().map(|config| {
             let Synonym { name, value, source } = config.effective.into();
             let (kind, doc) =
                 own.get(&*name).map_or((None, None), |config| (config.kind, config.doc));
@@ -122,8 +122,8 @@ impl Session {
                 kind,
                 doc,
             }
-        };
-        Ok(configs.into_iter().map(described).collect())
+        });
+        Ok(described.collect())
     }
 
     /// Sets the configs that have a value, and removes the overrides of the others, atomically.
@@ -158,21 +158,21 @@ pub(super) fn describe(
     _: BrokerId,
     request: DescribeOwnConfigs,
 ) -> Step<Vec<OwnConfig>> {
-    let encoded = |config: DescribedConfig| OwnConfig {
+    let encoded = own_configs(broker, request.keys).into_iter().map(|config| OwnConfig {
         effective: Synonym { name: config.name, value: config.value, source: config.source }.into(),
         is_read_only: config.read_only,
         is_sensitive: config.sensitive,
         synonyms: config.synonyms.into_iter().map(ConfigValue::from).collect(),
-    };
-    Step::Now(own_configs(broker, request.keys).into_iter().map(encoded).collect())
+    });
+    Step::Now(encoded.collect())
 }
 
 pub(super) fn alter(broker: &Arc<Broker>, _: BrokerId, request: AlterOwnConfigs) -> Step<Altered> {
-    let operation = |ConfigChange { name, value }: ConfigChange| match value {
+    let operations = request.changes.into_iter().map(|ConfigChange { name, value }| match value {
         Some(_) => (name, ConfigOperation::Set(value)),
         None => (name, ConfigOperation::Delete),
-    };
-    let change = KeyChange::Incremental(request.changes.into_iter().map(operation).collect());
+    });
+    let change = KeyChange::Incremental(operations.collect());
     let resources = vec![ResourceChange { resource: own_resource(broker), change }];
     let mode = if request.validate_only { Mode::ValidateOnly } else { Mode::Apply };
     let broker = Arc::clone(broker);

@@ -53,7 +53,7 @@ pub(super) async fn wait(
     let operation = AwaitDurable { timeout_ms: to_ms(timeout) };
     let parts = parts.collect();
     let mut outcomes = route(broker, operation, parts).await.into_iter();
-    let result = |written: Result<Written, ProduceError>| {
+    let results = written.into_iter().map(|written| {
         let appended = written?.appended;
         match outcomes.next().expect("one outcome per appended batch") {
             Ok(Durability { is_durable: true, .. }) => Ok(appended),
@@ -62,8 +62,8 @@ pub(super) async fn wait(
             Err(Unserved::NoLeader) => Err(UnknownOutcome::LeaderLost.into()),
             Err(unserved) => Err(unserved.into()),
         }
-    };
-    written.into_iter().map(result).collect()
+    });
+    results.collect()
 }
 
 impl Operation for AwaitDurable {
@@ -83,21 +83,22 @@ impl Operation for AwaitDurable {
     ) -> Vec<Option<Durability>> {
         let parts = open_logs(parts).await;
         let waiter = SyncWaiter::new();
-        let register = |(located, batch): &(Located, BatchEnd)| {
+        let mut in_log = Vec::with_capacity(parts.len());
+        for (located, batch) in &parts {
             let partition = located.partition().filter(|partition| batch.is_in(partition));
-            partition
-                .inspect(|partition| partition.add_sync_waiter(batch.end_offset, &waiter))
-                .is_some()
-        };
-        let in_log: Vec<bool> = parts.iter().map(register).collect();
+            if let Some(partition) = &partition {
+                partition.add_sync_waiter(batch.end_offset, &waiter);
+            }
+            in_log.push(partition.is_some());
+        }
         // After a timeout, each partition's synced offset shows what is still unsynced.
         let _ = broker.env.clock.timeout(self.wait(), waiter.completed()).await;
-        let outcome = |((located, batch), is_in_log): (&(Located, BatchEnd), bool)| {
+        let outcomes = parts.iter().zip(in_log).map(|((located, batch), is_in_log)| {
             let is_durable = located.partition()?.synced_offset() >= batch.end_offset && is_in_log;
             (is_durable || !located.has_moved(&broker))
                 .then_some(Durability { is_in_log, is_durable })
-        };
-        parts.iter().zip(in_log).map(outcome).collect()
+        });
+        outcomes.collect()
     }
 }
 

@@ -18,9 +18,7 @@ use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::codes::Coded;
 use super::route::{Located, Operation, Routed, Unserved, by_leader, from_ms, route, to_ms};
-use crate::fetch_sessions::{
-    NO_SESSION, PartitionFetchParams, SessionError, SessionFetch, SessionPartition,
-};
+use crate::fetch_sessions::{NO_SESSION, SessionError, SessionFetch};
 use crate::session::Session;
 use crate::{
     Broker, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader, SessionFetched,
@@ -68,14 +66,18 @@ impl Session {
             return self.broker().data_plane.fetch_in_session(fetch, limits);
         }
         let metadata = self.unfiltered_metadata();
-        let part = |(at, params): &(SessionPartition, PartitionFetchParams)| {
+        let mut parts = Vec::with_capacity(fetch.partitions.len());
+        for (at, params) in &fetch.partitions {
             let is_allowed = fetch.filter.as_ref().is_none_or(|filter| filter.allows(&at.topic));
-            let topic = metadata.topic((&at.topic).into()).filter(|_| is_allowed);
-            let target =
-                topic.map(|topic| PartitionRef::new(topic.id, at.partition)).unwrap_or_default();
-            (target, ReadPosition { offset: params.offset, bytes_max: params.bytes_max })
-        };
-        let parts = fetch.partitions.iter().map(part).collect();
+            let target = match metadata.topic((&at.topic).into()) {
+                Some(topic) if is_allowed => PartitionRef::new(topic.id, at.partition),
+                _ => PartitionRef::default(),
+            };
+            parts.push((
+                target,
+                ReadPosition { offset: params.offset, bytes_max: params.bytes_max },
+            ));
+        }
         let broker = Arc::clone(self.broker());
         let requested = fetch.partitions;
         Step::later(async move {
@@ -133,15 +135,15 @@ fn within_limit(
 ) -> FetchedPartitions {
     let pool = broker.budget.pool(Pool::Responses);
     let mut bytes = 0;
-    let fetched = |outcome: Result<ReadOutcome, Unserved>| {
+    let fetched = outcomes.into_iter().map(|outcome| {
         let mut outcome = outcome?;
         if bytes > 0 && bytes + outcome.records.len() > bytes_max {
             outcome.records = Bytes::new();
         }
         bytes += outcome.records.len();
         outcome.into_fetched(pool.empty_permit())
-    };
-    outcomes.into_iter().map(fetched).collect()
+    });
+    fetched.collect()
 }
 
 impl Operation for ReadRecords {
@@ -175,12 +177,13 @@ impl Operation for ReadRecords {
             partitions: parts.iter().map(partition).collect(),
         };
         let outcomes = load_all(&broker, broker.data_plane.fetch(request).finish().await).await;
-        let outcome = |(result, (located, _)): (Result<_, FetchError>, &(Located, _))| {
-            let failed =
-                |error: FetchError| ReadOutcome { error_code: error.code(), ..Default::default() };
-            Some(located.unless_moved(&broker, result)?.unwrap_or_else(failed))
-        };
-        outcomes.into_iter().zip(&parts).map(outcome).collect()
+        let outcomes = outcomes.into_iter().zip(&parts).map(|(result, (located, _))| {
+            Some(match located.unless_moved(&broker, result)? {
+                Ok(outcome) => outcome,
+                Err(error) => ReadOutcome { error_code: error.code(), ..Default::default() },
+            })
+        });
+        outcomes.collect()
     }
 }
 

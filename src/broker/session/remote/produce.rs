@@ -103,7 +103,7 @@ impl Operation for Append {
         }
         let request = self.into_request(&broker, &located, records);
         let produced = broker.data_plane.produce_with(request, WhileMoving::Fail).finish().await;
-        let outcome = |(result, located): (Result<Appended, ProduceError>, &Located)| match result {
+        let outcomes = produced.into_iter().zip(&located).map(|(result, located)| match result {
             Ok(appended) => Some(AppendOutcome::of(appended, located)),
             Err(error) if has_no_effect(&error) && located.has_moved(&broker) => None,
             Err(ProduceError::Transaction(TransactionError::NotAvailable)) => None,
@@ -111,8 +111,8 @@ impl Operation for Append {
                 let (error_code, error_message) = encode_produce_error(error);
                 Some(AppendOutcome { error_code, error_message, ..AppendOutcome::default() })
             }
-        };
-        produced.into_iter().zip(&located).map(outcome).collect()
+        });
+        outcomes.collect()
     }
 }
 
@@ -128,21 +128,22 @@ impl Append {
     fn into_request(self, broker: &Arc<Broker>, found: &[Located], records: Vec<Bytes>) -> Produce {
         let producer =
             self.producer.map(|producer| Session::new(Arc::clone(broker), producer.into_caller()));
-        let batch = |(located, records): (&Located, Bytes)| {
+        let batches = found.iter().zip(records).map(|(located, records)| {
             let mut batch = ProduceBatch::new(located.lookup.clone(), records);
             batch.rights = producer.as_ref().and_then(Session::write_rights);
             batch
-        };
+        });
         let version =
             if self.is_transaction_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
-        let transaction = |id: String| ProduceTransaction { id: id.as_str().into(), version };
         Produce {
             // The syncs are requested all the same.
             acks: Acks::None,
             timeout: Duration::ZERO,
             zstd_allowed: self.zstd_allowed,
-            transaction: self.transactional_id.map(transaction),
-            batches: found.iter().zip(records).map(batch).collect(),
+            transaction: self
+                .transactional_id
+                .map(|id| ProduceTransaction { id: id.as_str().into(), version }),
+            batches: batches.collect(),
         }
     }
 }

@@ -246,13 +246,6 @@ impl Located {
     /// True if this broker does not serve the partition, or has stopped to since the lookup. The
     /// sender's metadata then decides whether it still exists.
     pub(super) fn has_moved(&self, broker: &Broker) -> bool {
-        let is_gone = |lookup: &Lookup| match lookup {
-            Lookup::Open(open) => {
-                open.is_released() || open.is_retired() || open.directory().is_offline()
-            }
-            Lookup::Closed(closed) => closed.lacks_leader(),
-            Lookup::Unknown => true,
-        };
         is_gone(&self.lookup) || is_gone(&find(broker, self.target))
     }
 
@@ -285,8 +278,10 @@ pub(super) async fn open_logs<Part: Send + 'static>(
     off_thread(move || {
         for (located, _) in &mut parts {
             if let Lookup::Closed(closed) = &located.lookup {
-                let reject = |_| Lookup::Closed(closed.after_failed_open());
-                located.lookup = closed.ensure_open().map_or_else(reject, Lookup::Open);
+                located.lookup = match closed.ensure_open() {
+                    Ok(partition) => Lookup::Open(partition),
+                    Err(_) => Lookup::Closed(closed.after_failed_open()),
+                };
             }
         }
         parts
@@ -329,5 +324,15 @@ impl<O: Operation> Wire for LeaderRequest<O> {
     fn heap_bytes(&self) -> usize {
         let parts = self.parts.iter().map(|part| size_of_val(part) + part.1.heap_bytes());
         self.operation.heap_bytes() + parts.sum::<usize>()
+    }
+}
+
+fn is_gone(lookup: &Lookup) -> bool {
+    match lookup {
+        Lookup::Open(open) => {
+            open.is_released() || open.is_retired() || open.directory().is_offline()
+        }
+        Lookup::Closed(closed) => closed.lacks_leader(),
+        Lookup::Unknown => true,
     }
 }
