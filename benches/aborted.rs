@@ -12,13 +12,11 @@
     reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
 use highwater_config::TopicSettings;
 use highwater_log::{Log, LogView, OpenLog};
+use highwater_test_support as support;
 use highwater_types::{LeaderEpoch, Offset};
 
 use self::support::batches::{Sender, batch, checked, marker};

@@ -17,9 +17,6 @@
     reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -35,6 +32,7 @@ use bytes::Bytes;
 use clap::Parser;
 use highwater_env::{Random, SeededRandom};
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_test_support as support;
 use highwater_types::Timestamp;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -69,7 +67,7 @@ struct Options {
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
-    #[arg(long, default_value = support::process::BINARY)]
+    #[arg(long, default_value = support::process::binary())]
     binary: PathBuf,
     /// Parent of the broker's temporary data directory.
     #[arg(long, default_value = ".")]

@@ -9,15 +9,13 @@
     reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use highwater_broker::{Acks, Fetch, FetchPartition, Reader, Step};
 use highwater_log::Isolation;
+use highwater_test_support as support;
 use support::broker::{BrokerRun, Node, now};
 use tokio::runtime::Runtime;
 

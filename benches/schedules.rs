@@ -19,9 +19,6 @@
     reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -31,8 +28,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use highwater_env::{Random, SeededRandom};
 use highwater_records::builder::BatchTemplate;
+use highwater_test_support as support;
 
-use self::support::process::{BINARY, command_of};
+use self::support::process::command_of;
 use self::support::raw::Connection;
 use self::support::scheduling::{Message, encode, fetch_at};
 
@@ -261,5 +259,5 @@ impl Drop for Broker {
 }
 
 fn binary() -> String {
-    std::env::var("HIGHWATER_BIN").unwrap_or_else(|_| BINARY.to_owned())
+    std::env::var("HIGHWATER_BIN").unwrap_or_else(|_| support::process::binary().to_owned())
 }

@@ -12,9 +12,6 @@
     reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -23,6 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use highwater::testing::TestBroker;
 use highwater_env::process_usage;
+use highwater_test_support as support;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{

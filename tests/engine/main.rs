@@ -8,9 +8,6 @@
     reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod broker;
 #[cfg(feature = "store")]
 mod captured_log;
@@ -22,6 +19,8 @@ mod metadata;
 mod takeover;
 #[cfg(feature = "store")]
 mod tiering;
+
+use highwater_test_support as support;
 
 #[global_allocator]
 static ALLOCATOR: support::allocator::PerThread = support::allocator::PerThread;

@@ -22,11 +22,10 @@ mod quotas;
 mod records;
 mod registry;
 mod streams;
-#[path = "../support/mod.rs"]
-mod support;
 mod v2;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};
+use highwater_test_support as support;
 
 use self::client::Client;
 use self::support::{process, raw};

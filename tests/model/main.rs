@@ -28,9 +28,6 @@
     reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod access;
 mod client;
 mod clocks;
@@ -58,6 +55,7 @@ mod world;
 use std::time::{Duration, Instant};
 
 use highwater_env::{Random, SystemRandom};
+use highwater_test_support as support;
 
 use self::cluster::races::Race;
 use self::runner::Case;

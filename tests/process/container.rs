@@ -10,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use regex::Regex;
 use tempfile::TempDir;
 
-use crate::support::process::{BINARY, command_of, run_command};
+use crate::support::process::{binary, command_of, run_command};
 
 /// What the Kafka modules of Testcontainers wait for.
 const READY_PATTERNS: [&str; 3] = [
@@ -33,7 +33,7 @@ impl Image {
         let image = Self(tempfile::tempdir().unwrap());
         let tools = ["kafka-server-start", "kafka-storage", "kafka-topics", "kafka-configs", "cub"];
         for name in ["highwater-entrypoint", "highwater-health"].into_iter().chain(tools) {
-            symlink(BINARY, image.path(name)).unwrap();
+            symlink(binary(), image.path(name)).unwrap();
         }
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("docker/scripts");
         for name in ["run", "launch", "configure"] {
@@ -295,7 +295,7 @@ fn dev_has_the_cap_and_the_health_check_of_the_image_and_names_what_it_does_not_
 }
 
 fn can_log_in(address: &str, mechanism: &str, user: &str, password: &str) -> bool {
-    let mut client = command_of(BINARY);
+    let mut client = command_of(binary());
     client.args(["topic", "list", "--broker", address, "--sasl-user", user]);
     client.args(["--sasl-mechanism", mechanism]).env("HIGHWATER_SASL_PASSWORD", password);
     client.output().unwrap().status.success()

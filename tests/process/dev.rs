@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::process::{BINARY, Process, command_of, run_command};
+use crate::support::process::{Process, binary, command_of, run_command};
 use crate::support::raw::Connection;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ struct Dev {
 }
 
 fn dev_command(temporary: &TempDir, arguments: &[&str]) -> Command {
-    let mut command = command_of(BINARY);
+    let mut command = command_of(binary());
     command.arg("dev").args(arguments).env("TMPDIR", temporary.path());
     // An ordinary start would refuse this.
     command.env("KAFKA_NUM_PARTITIONS", "many");
@@ -384,7 +384,7 @@ fn an_ordinary_start_has_no_controls() {
     for request in ["GET /status", "POST /crash", "POST /clock/advance", "POST /faults"] {
         assert_eq!(http(address, request, "host: localhost", "{}").0, 404, "{request}");
     }
-    let mut with_flag = command_of(BINARY);
+    let mut with_flag = command_of(binary());
     with_flag.args(["--listen", "127.0.0.1:0", "--control", "127.0.0.1:0"]);
     assert_eq!(with_flag.output().unwrap().status.code(), Some(2));
 }

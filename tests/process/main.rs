@@ -8,9 +8,6 @@
     reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod backup_under_load;
 mod cli;
 mod container;
@@ -26,3 +23,5 @@ mod platform;
 mod server;
 mod startup_cost;
 mod transactional;
+
+use highwater_test_support as support;

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::process::Process;
+use crate::support::process::Process;
 
 pub(crate) struct Http {
     address: String,

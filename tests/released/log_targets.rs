@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 
 use crate::in_repository;
-use crate::process::{command, run_command};
 use crate::stored_data::unpack;
+use crate::support::process::{command, run_command};
 
 const RECOVERY: &str = "highwater::log::recovery::recover_segment";
 const GATEWAY: &str = "highwater::gateway::port::security";

@@ -10,19 +10,14 @@ mod grpc;
 mod http;
 #[cfg(feature = "gateway")]
 mod log_targets;
-#[path = "../support/process.rs"]
-#[allow(dead_code, reason = "shared with other tests")]
-mod process;
-#[cfg(all(feature = "gateway", feature = "store"))]
-#[path = "../support/raw/mod.rs"]
-#[allow(dead_code, reason = "shared with other tests")]
-mod raw;
 mod stored_data;
 #[cfg(all(feature = "gateway", feature = "store"))]
 mod stored_features;
 mod surface;
 
 use std::path::{Path, PathBuf};
+
+use highwater_test_support as support;
 
 const LAST_RELEASE: &str = "4bb4109";
 

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::fixture;
-use crate::process::{Process, run_command};
+use crate::support::process::{Process, run_command};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use crate::fixture;
 use crate::http::Http;
-use crate::process::{Process, command, run_command};
-use crate::raw::Connection;
 use crate::stored_data::{
     TIMEOUT, array, read_expected, restore, stop, string, text, unpack, verify_contents,
 };
+use crate::support::process::{Process, command, run_command};
+use crate::support::raw::Connection;
 
 const RELEASES: [&str; 2] = ["01e01cd", "4bb4109"];
 

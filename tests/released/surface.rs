@@ -10,7 +10,7 @@ use highwater_kafka::api_table::APIS;
 use serde_json::Value;
 
 use crate::http::Http;
-use crate::process::{Process, command, run_command, run_failing};
+use crate::support::process::{Process, command, run_command, run_failing};
 use crate::{LAST_RELEASE, fixture, in_repository};
 
 /// The fields of the rows of one kind.

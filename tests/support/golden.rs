@@ -22,8 +22,8 @@ pub fn unpack(fixture: &str, archive: &str) -> TempDir {
     root
 }
 
-fn folder(fixture: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(fixture)
+pub(crate) fn folder(fixture: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden").join(fixture)
 }
 
 impl Golden {

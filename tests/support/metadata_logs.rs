@@ -50,7 +50,7 @@ fn archived(fixture: &str) -> &'static Archived {
 }
 
 fn read(fixture: &str) -> Archived {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(fixture);
+    let source = crate::golden::folder(fixture);
     let archive = File::open(source.join("data.tar.gz")).expect("part of the project");
     let mut archive = tar::Archive::new(GzDecoder::new(archive));
     let mut files = Vec::new();

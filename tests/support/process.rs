@@ -4,22 +4,35 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 
 /// A running broker on a port of its own; killed when dropped.
-pub(crate) struct Process {
+pub struct Process {
     child: Child,
     first_line: String,
     address: SocketAddr,
 }
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
-
-/// Returns a command for the binary that does not inherit settings from the environment.
-pub(crate) fn command() -> Command {
-    command_of(BINARY)
+/// The path of the `highwater` binary that was built with the running test or benchmark.
+pub fn binary() -> &'static str {
+    static PATH: OnceLock<String> = OnceLock::new();
+    PATH.get_or_init(|| std::env::var("CARGO_BIN_EXE_highwater").unwrap_or_else(|_| find_binary()))
 }
 
-pub(crate) fn command_of(program: &str) -> Command {
+/// For a test binary that is started without Cargo, which is below the profile's output directory.
+fn find_binary() -> String {
+    let test = std::env::current_exe().expect("the path of the test binary");
+    let mut candidates = test.ancestors().map(|directory| directory.join("highwater"));
+    let found = candidates.find(|path| path.is_file()).expect("the binary is built");
+    found.display().to_string()
+}
+
+/// Returns a command for the binary that does not inherit settings from the environment.
+pub fn command() -> Command {
+    command_of(binary())
+}
+
+pub fn command_of(program: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars() {
         if ["KAFKA_", "HIGHWATER_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix))
@@ -32,9 +45,9 @@ pub(crate) fn command_of(program: &str) -> Command {
 }
 
 /// Returns a command that runs the binary under `limit`, a shell command such as `ulimit -n 64`.
-pub(crate) fn limited_command(limit: &str) -> Command {
+pub fn limited_command(limit: &str) -> Command {
     let mut shell = command_of("sh");
-    shell.args(["-c", &format!("{limit}; exec \"$0\" \"$@\""), BINARY]);
+    shell.args(["-c", &format!("{limit}; exec \"$0\" \"$@\""), binary()]);
     // librdkafka creates its pipes without O_CLOEXEC. The child would inherit those of concurrent
     // tests, and they would count against its limit.
     // SAFETY: the hook makes one system call, which is async-signal-safe.
@@ -50,18 +63,18 @@ pub(crate) fn limited_command(limit: &str) -> Command {
 
 impl Process {
     /// Starts a broker on `directory` and waits for its startup line.
-    pub(crate) fn start(directory: &Path, variables: &[(&str, &str)]) -> Self {
+    pub fn start(directory: &Path, variables: &[(&str, &str)]) -> Self {
         Self::start_as(command(), directory, variables)
     }
 
     /// Like [`Process::start`], with a limit on open file descriptors.
-    pub(crate) fn start_with_descriptors(directory: &Path, most: u32) -> Self {
+    pub fn start_with_descriptors(directory: &Path, most: u32) -> Self {
         let shell = limited_command(&format!("ulimit -n {most}"));
         Self::start_as(shell, directory, &[("RUST_LOG", "error")])
     }
 
     /// Like [`Process::start`], with a limit on the address space.
-    pub(crate) fn start_with_address_space(
+    pub fn start_with_address_space(
         directory: &Path,
         variables: &[(&str, &str)],
         most_kib: u64,
@@ -71,7 +84,7 @@ impl Process {
     }
 
     /// Like [`Process::start`], in a control group if one is given.
-    pub(crate) fn start_in_cgroup(
+    pub fn start_in_cgroup(
         directory: &Path,
         variables: &[(&str, &str)],
         group: Option<&Path>,
@@ -79,12 +92,12 @@ impl Process {
         let Some(group) = group else { return Self::start_as(command(), directory, variables) };
         let enter = format!("echo $$ > {}/cgroup.procs; exec \"$0\" \"$@\"", group.display());
         let mut shell = command_of("sh");
-        shell.args(["-c", &enter, BINARY]);
+        shell.args(["-c", &enter, binary()]);
         Self::start_as(shell, directory, variables)
     }
 
     /// Like [`Process::start`], on the given address.
-    pub(crate) fn start_on(directory: &Path, address: &str) -> Self {
+    pub fn start_on(directory: &Path, address: &str) -> Self {
         Self::spawn(command(), directory, &[("RUST_LOG", "error")], address)
     }
 
@@ -118,7 +131,7 @@ impl Process {
     }
 
     /// Shuts the broker down cleanly, and returns what it has logged since its startup line.
-    pub(crate) fn stop_and_read_log(&mut self) -> String {
+    pub fn stop_and_read_log(&mut self) -> String {
         self.signal(libc::SIGTERM);
         let out = self.child.stdout.as_mut().expect("it is piped");
         let log = std::io::read_to_string(out).expect("the log is UTF-8");
@@ -126,19 +139,19 @@ impl Process {
         log
     }
 
-    pub(crate) fn first_line(&self) -> &str {
+    pub fn first_line(&self) -> &str {
         &self.first_line
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    pub(crate) fn signal(&self, signal: i32) {
+    pub fn signal(&self, signal: i32) {
         let pid = i32::try_from(self.child.id()).expect("a process id is a small number");
         // SAFETY: signals a child that has not been reaped yet.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
@@ -146,7 +159,7 @@ impl Process {
 
     /// Sends SIGTERM until the process exits, and returns its exit code. One repeated signal is not
     /// enough: the broker treats signals within a second of the first as duplicates.
-    pub(crate) fn terminate_repeatedly(&mut self) -> Option<i32> {
+    pub fn terminate_repeatedly(&mut self) -> Option<i32> {
         while self.exit_status().is_none() {
             self.signal(libc::SIGTERM);
             std::thread::sleep(std::time::Duration::from_millis(50));
@@ -155,12 +168,12 @@ impl Process {
     }
 
     /// Returns the exit status if the process has exited.
-    pub(crate) fn exit_status(&mut self) -> Option<std::process::ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<std::process::ExitStatus> {
         self.child.try_wait().expect("it is our child")
     }
 
     /// Waits for the exit code, which is `None` if a signal killed the process.
-    pub(crate) fn wait(&mut self) -> Option<i32> {
+    pub fn wait(&mut self) -> Option<i32> {
         self.child.wait().expect("it is our child").code()
     }
 }
@@ -174,14 +187,14 @@ impl Drop for Process {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-pub(crate) fn run_command(arguments: &[&str], input: &str) -> String {
+pub fn run_command(arguments: &[&str], input: &str) -> String {
     let output = run_on(arguments, input, Stdio::inherit());
     assert!(output.status.success(), "{arguments:?}: {}", output.status);
     String::from_utf8(output.stdout).expect("text")
 }
 
 /// Runs a command that must fail on `input`, and returns its standard error.
-pub(crate) fn run_failing_on(arguments: &[&str], input: &str) -> String {
+pub fn run_failing_on(arguments: &[&str], input: &str) -> String {
     let output = run_on(arguments, input, Stdio::piped());
     assert!(!output.status.success(), "{arguments:?} succeeded");
     String::from_utf8(output.stderr).expect("text")
@@ -198,15 +211,12 @@ fn run_on(arguments: &[&str], input: &str, stderr: Stdio) -> std::process::Outpu
 }
 
 /// Runs a command that is expected to fail, and returns its exit code and standard error.
-pub(crate) fn run_failing(arguments: &[&str]) -> (Option<i32>, String) {
+pub fn run_failing(arguments: &[&str]) -> (Option<i32>, String) {
     run_failing_with(arguments, &[])
 }
 
-/// Like [`refused`], with environment variables.
-pub(crate) fn run_failing_with(
-    arguments: &[&str],
-    variables: &[(&str, &str)],
-) -> (Option<i32>, String) {
+/// Like [`run_failing`], with environment variables.
+pub fn run_failing_with(arguments: &[&str], variables: &[(&str, &str)]) -> (Option<i32>, String) {
     let mut command = command();
     let output = command.args(arguments).envs(variables.iter().copied()).output().expect("it runs");
     (output.status.code(), String::from_utf8(output.stderr).expect("text"))

@@ -1,12 +1,14 @@
 //! Produce and fetch requests for tests and benchmarks that use a raw connection.
 
 use bytes::Bytes;
+use highwater_kafka::api_table::Api;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::batches::batch;
+use super::raw::peer::HasApiKey;
 
 pub fn produce_request(topic: &str, partition: i32, value: Bytes) -> ProduceRequest {
     produce_batch(topic, partition, batch(&[(&value, 1_700_000_000_000)], None))
@@ -37,4 +39,10 @@ pub fn fetch_request(topic: &str, partitions: i32) -> FetchRequest {
         .with_min_bytes(1)
         .with_max_bytes(50 << 20)
         .with_topics(vec![asked])
+}
+
+impl HasApiKey for Api {
+    fn api_key(&self) -> i16 {
+        self.key
+    }
 }

@@ -1,6 +1,5 @@
 //! Encodes and decodes the streams group APIs as JSON, by the fields of Kafka's own schemas. It
 //! shares no code with the broker's codec for them.
-#![allow(clippy::unwrap_used, reason = "the schemas and messages are those of the tests")]
 
 use std::sync::LazyLock;
 

@@ -9,9 +9,6 @@
     reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod acls;
 mod admin;
 mod allocations;
@@ -85,3 +82,5 @@ mod two_phase;
 mod txn_markers;
 mod unwritten_partitions;
 mod versions;
+
+use highwater_test_support as support;

@@ -3,16 +3,9 @@
 use highwater_kafka::api_table::Api;
 
 pub(crate) use crate::support::raw::framing::{encoded, framed};
-use crate::support::raw::peer::HasApiKey;
 pub(crate) use crate::support::raw::peer::{Peer, body_of, request};
 
 /// The API with this key.
 pub(crate) fn api(key: i16) -> &'static Api {
     Api::find(key).expect("a supported API")
-}
-
-impl HasApiKey for Api {
-    fn api_key(&self) -> i16 {
-        self.key
-    }
 }

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Cluster, empty_node};
 use crate::support::cluster::HANG_TIMEOUT;
-use crate::support::process::BINARY;
+use crate::support::process::binary;
 
 #[test]
 fn sigterm_gives_the_node_id_up_at_once() {
@@ -18,7 +18,7 @@ fn sigterm_gives_the_node_id_up_at_once() {
     cluster.start().stop();
     // The registration of the next broker.
     cluster.etcd.hold_next_write("state");
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(binary());
     command.arg("--data-dir").arg(cluster.root.path().join("cache"));
     command.args([
         "--listen=127.0.0.1:0",

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::page::{Example, Step};
 use super::pattern;
 use crate::support::golden;
-use crate::support::process::{BINARY, command_of};
+use crate::support::process::{binary, command_of};
 
 /// The addresses that examples use. No test binds or connects to them.
 const DOCUMENTED_ADDRESS: &str = "127.0.0.1:9092";
@@ -179,7 +179,7 @@ impl Terminal {
     /// Returns a command that runs in the page's directory and finds the built `highwater` first.
     fn command(&self, program: &str) -> Command {
         let inherited = env::var_os("PATH").unwrap_or_default();
-        let built = Path::new(BINARY).parent().unwrap().to_owned();
+        let built = Path::new(binary()).parent().unwrap().to_owned();
         let path = env::join_paths(iter::once(built).chain(env::split_paths(&inherited))).unwrap();
         let mut command = command_of(program);
         command.current_dir(self.directory.path()).stdin(Stdio::null());

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use super::{DataDirectories, has_clean_shutdown_marker, responds};
 use crate::harness::free_address;
-use crate::support::process::{BINARY, Process, command_of, run_command, run_failing};
+use crate::support::process::{Process, binary, command_of, run_command, run_failing};
 
 /// A broker process with standard streams chosen by the test; killed when dropped.
 struct Spawned(Child);
@@ -23,7 +23,7 @@ impl Spawned {
     /// Runs `script`, in which `"$@"` is the broker's command line.
     fn by_shell(script: &str, arguments: &[&str], stdout: impl Into<Stdio>) -> Self {
         let mut shell = command_of("sh");
-        shell.args(["-c", script, "sh", BINARY]).args(arguments);
+        shell.args(["-c", script, "sh", binary()]).args(arguments);
         Self(shell.stdin(Stdio::piped()).stdout(stdout).spawn().unwrap())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{has_clean_shutdown_marker, responds};
-use crate::support::process::{BINARY, Process, command_of, run_command, run_failing_with};
+use crate::support::process::{Process, binary, command_of, run_command, run_failing_with};
 
 /// Makes the broker notify every 10 ms.
 const WATCHDOG: (&str, &str) = ("WATCHDOG_USEC", "40000");
@@ -91,7 +91,7 @@ fn a_long_startup_keeps_extending_the_timeout() {
     // Opening a FIFO blocks, like a read from a very slow disk.
     let fifo = command_of("mkfifo").arg(manager.data().join("meta.properties")).status();
     assert!(fifo.unwrap().success());
-    let mut command = command_of(BINARY);
+    let mut command = command_of(binary());
     command.args(["--listen", "127.0.0.1:0", "--data-dir"]).arg(manager.data());
     let mut broker = command.envs([("NOTIFY_SOCKET", &*manager.path), WATCHDOG]).spawn().unwrap();
     let notifications: Result<Vec<_>, _> = (0..20).map(|_| manager.receive()).collect();

@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use highwater::testing::TestBroker;
 use tempfile::TempDir;
 
-use crate::support::process::{BINARY, command_of};
+use crate::support::process::{binary, command_of};
 
 /// Stores that openssl and keytool have written; see `generate` there.
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/tls");
@@ -41,7 +41,7 @@ impl Shell {
         let tools =
             ["kafka-topics", "kafka-configs", "kafka-console-producer", "kafka-console-consumer"];
         for name in ["highwater", "cub"].into_iter().chain(tools) {
-            std::os::unix::fs::symlink(BINARY, home.path().join(name)).unwrap();
+            std::os::unix::fs::symlink(binary(), home.path().join(name)).unwrap();
         }
         Self { home, broker: address.to_owned() }
     }

@@ -1,5 +1,13 @@
 //! Fixtures and helpers that the integration tests and benchmarks share.
-#![allow(dead_code, missing_docs, reason = "each binary uses a part of it")]
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests panic, print, and use real files, threads and clocks"
+)]
+#![allow(clippy::new_without_default, reason = "a fixture is created, and has no default value")]
 
 pub mod allocator;
 pub mod batches;
