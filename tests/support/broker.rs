@@ -29,6 +29,7 @@ use super::batches;
 use super::data_directories::DataDirectories;
 use super::faulty_files::{Faults, FaultyFiles};
 use super::logs::bytes_of;
+use super::settings::parse_settings;
 use super::simulated_disk::SimulatedDisk;
 
 pub const NODE: BrokerId = BrokerId::new(1);
@@ -73,10 +74,7 @@ impl Node {
 
     /// Replaces the settings with the defaults and these.
     pub fn set(&mut self, settings: &[(&str, &str)]) {
-        use highwater_config::{Sources, load};
-        let flags = settings.iter().map(|(key, value)| (key.to_string(), value.to_string()));
-        let sources = Sources { flags: flags.collect(), ..Sources::default() };
-        self.settings = load(sources).expect("valid").settings;
+        self.settings = parse_settings(settings);
     }
 
     pub fn path(&self) -> &Path {
@@ -85,9 +83,7 @@ impl Node {
 
     /// A node on a directory written by Kafka, which may contain ACLs.
     pub fn on_kafka_directory(directory: tempfile::TempDir) -> Self {
-        use highwater_config::{Sources, load};
-        let flags = vec![("highwater.allow.unenforced.acls".to_owned(), "true".to_owned())];
-        let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
+        let settings = parse_settings(&[("highwater.allow.unenforced.acls", "true")]);
         Self { directories: directory.into(), settings, ..Self::new() }
     }
 

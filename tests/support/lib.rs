@@ -33,6 +33,7 @@ pub mod relay;
 pub mod requests;
 pub mod scheduling;
 pub mod serving;
+pub mod settings;
 pub mod share;
 pub mod simulated_disk;
 pub mod small_volume;

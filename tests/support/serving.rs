@@ -4,9 +4,11 @@ use std::path::Path;
 
 use highwater_app::{Running, StartArgs, start};
 use highwater_broker::Lookup;
-use highwater_config::{BrokerSettings, Sources, load};
+use highwater_config::BrokerSettings;
 use highwater_env::Env;
 use highwater_types::PartitionIndex;
+
+use super::settings::parse_settings;
 
 /// The settings that the golden brokers ran with. Without them the old data would expire.
 const SETTINGS: [(&str, &str); 6] = [
@@ -20,9 +22,7 @@ const SETTINGS: [(&str, &str); 6] = [
 
 pub fn settings(directory: &Path, more: &[(&str, &str)]) -> BrokerSettings {
     let directory = ("log.dirs", directory.to_str().expect("plain text"));
-    let flags = SETTINGS.into_iter().chain([directory]).chain(more.iter().copied());
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
+    parse_settings(&[&SETTINGS[..], &[directory], more].concat())
 }
 
 pub async fn serve(directory: &Path) -> Running {

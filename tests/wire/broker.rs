@@ -8,10 +8,11 @@ use std::sync::Arc;
 use highwater::testing;
 use highwater_app::StartArgs;
 use highwater_broker::Broker;
-use highwater_config::{BrokerSettings, Listener, Sources, load};
+use highwater_config::{BrokerSettings, Listener};
 use highwater_env::{Env, ManualClock};
 
 use crate::support::data_directories::DataDirectories;
+use crate::support::settings::parse_settings;
 
 /// A running broker. Its directory is removed when it is dropped.
 pub(crate) struct TestBroker {
@@ -137,13 +138,6 @@ impl TestBroker {
         stopped.await.unwrap().expect("the logs close");
         drop(self.directory);
     }
-}
-
-/// Parses settings given as on the command line.
-pub(crate) fn parse_settings(settings: &[(&str, &str)]) -> BrokerSettings {
-    let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-    let flags = settings.iter().map(owned).collect();
-    load(Sources { flags, ..Sources::default() }).expect("settings").settings
 }
 
 impl Deref for TestBroker {

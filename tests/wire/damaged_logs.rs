@@ -11,10 +11,11 @@ use highwater_records::compress::Compression;
 use highwater_types::Timestamp;
 use kafka_protocol::messages::FetchResponse;
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::calls::{FETCH, Session};
 use crate::fetch::{fetch_partition, request};
 use crate::records::batch;
+use crate::support::settings::parse_settings;
 
 const CHECKPOINT: &str = "cleaner-offset-checkpoint";
 const CORRUPT_MESSAGE: i16 = 2;

@@ -9,12 +9,13 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiVersionsRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::NamedTempFile;
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::member::text;
 use crate::peer::{Peer, api, encoded};
 use crate::pipelining::topic_name;
 use crate::support::data_directories::DataDirectories;
 use crate::support::isolation::is_isolated;
+use crate::support::settings::parse_settings;
 
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;

@@ -11,13 +11,14 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::*;
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::id_mapping::IdMapping;
 use crate::member::text;
 use crate::messages;
 use crate::peer::{Peer, api, encoded};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 use crate::support::data_directories::DataDirectories;
+use crate::support::settings::parse_settings;
 
 const STEPS: &[u8] = include_bytes!("../golden/quorum/steps.jsonl.gz");
 

@@ -18,13 +18,14 @@ use kafka_protocol::messages::{
 use tokio::io::AsyncReadExt;
 
 use crate::allocations::{peak_bytes, reset_peak};
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::calls::Session;
 use crate::member::text;
 use crate::peer::{Peer, framed, request};
 use crate::pipelining::topic_name;
 use crate::support::broker::exempt_metadata;
 use crate::support::isolation::is_isolated;
+use crate::support::settings::parse_settings;
 use crate::synthetic::layout;
 use crate::transactional::Producer;
 

@@ -5,9 +5,10 @@ use highwater_env::{Clock, SystemClock};
 use highwater_types::Timestamp;
 use kafka_protocol::messages::{AddPartitionsToTxnResponse, EndTxnResponse, ProduceResponse};
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::calls::{PRODUCE, Session};
 use crate::operator::{self, fields, value};
+use crate::support::settings::parse_settings;
 use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 
 /// The age of the records in these tests: between one and two minutes.

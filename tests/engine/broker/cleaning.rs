@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use highwater_broker::{Acks, Lookup};
-use highwater_config::{BrokerSettings, Sources};
+use highwater_config::BrokerSettings;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::scan::scan;
 use highwater_types::Timestamp;
 
 use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::logs::bytes_of;
+use crate::support::settings::parse_settings;
 
 const KEYS: usize = 5;
 
@@ -23,9 +24,7 @@ const COMPACT: &[(&str, &str)] = &[
 ];
 
 fn settings(given: &[(&str, &str)]) -> BrokerSettings {
-    let mut flags = vec![("log.cleaner.backoff.ms".to_owned(), "0".to_owned())];
-    flags.extend(given.iter().map(|(key, value)| (key.to_string(), value.to_string())));
-    highwater_config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
+    parse_settings(&[&[("log.cleaner.backoff.ms", "0")], given].concat())
 }
 
 fn node(given: &[(&str, &str)]) -> Node {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use highwater_broker::session::SessionFactory;
 use highwater_broker::{CONSUMER_OFFSETS, CoordinatorError};
-use highwater_config::{BrokerSettings, Sources, load};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_coordinator::runtime::CallError;
 use highwater_coordinator::transactions::{
@@ -20,12 +19,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::broker::{BrokerRun, Node, exempt_metadata};
 use crate::support::group_requests::{call, commit_request, join_request, offsets_with};
+use crate::support::settings::parse_settings;
 use crate::support::transactions::Producer;
-
-fn settings(flags: &[(&str, &str)]) -> BrokerSettings {
-    let flags = flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-    load(Sources { flags, ..Sources::default() }).unwrap().settings
-}
 
 /// Commits the first partitions of `t`; returns the error code of the first.
 async fn commit(run: &BrokerRun, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
@@ -53,7 +48,7 @@ async fn get(run: &BrokerRun, path: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() {
     let (node, clock) = Node::with_manual_clock();
-    let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
+    let settings = parse_settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { budget_bytes: 85_000, settings, ..node };
     let run = node.start();
     run.broker.coordinators.ensure_producer_ids().finish().await.unwrap();
@@ -94,7 +89,7 @@ async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() 
 #[tokio::test(flavor = "multi_thread")]
 async fn assignments_stop_growing_while_the_pool_is_full() {
     // The offsets at which groups start in a new topic would fill the pool first.
-    let settings = settings(&[
+    let settings = parse_settings(&[
         ("group.consumer.assignment.interval.ms", "0"),
         ("highwater.group.protect.positions", "false"),
     ]);
@@ -181,8 +176,10 @@ async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_tr
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all() {
-    let node =
-        Node { settings: settings(&[("highwater.metrics.group.series.max", "20")]), ..Node::new() };
+    let node = Node {
+        settings: parse_settings(&[("highwater.metrics.group.series.max", "20")]),
+        ..Node::new()
+    };
     let run = node.start();
     run.create("t", 1, &[]);
     for number in 0..10 {
@@ -237,7 +234,7 @@ async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
     let node = Node {
-        settings: settings(&[("transaction.state.log.num.partitions", "2")]),
+        settings: parse_settings(&[("transaction.state.log.num.partitions", "2")]),
         ..Node::new()
     };
     let run = node.start();
@@ -257,7 +254,7 @@ async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_init_that_waits_for_producer_ids_never_fences_a_later_one() {
-    let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
+    let settings = parse_settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { settings, ..Node::with_manual_clock().0 };
     let run = node.start();
     run.broker.coordinators.ensure_transaction_topic().finish().await.unwrap();

@@ -1,7 +1,6 @@
 //! Transactional offset commits across restarts, producer fencing and log cleaning.
 
 use highwater_broker::CONSUMER_OFFSETS;
-use highwater_config::Sources;
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_observe::CoordinatorOf;
 use highwater_records::scan;
@@ -17,6 +16,7 @@ use super::reconciliation::{LogEnd, wait_until};
 use crate::support::broker::{BrokerRun, Node};
 use crate::support::group_requests::{call, text};
 use crate::support::logs::bytes_of;
+use crate::support::settings::parse_settings;
 use crate::support::transactions::Producer;
 
 const GROUP: &str = "g";
@@ -171,9 +171,7 @@ async fn records_left(run: &BrokerRun) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cleaning_preserves_committed_and_pending_offsets() {
-    let backoff = ("log.cleaner.backoff.ms".to_owned(), "0".to_owned());
-    let sources = Sources { flags: vec![backoff], ..Sources::default() };
-    let settings = highwater_config::load(sources).expect("valid").settings;
+    let settings = parse_settings(&[("log.cleaner.backoff.ms", "0")]);
     let node = Node { settings, ..Node::new() };
     let run = node.start();
     run.create("t", 2, &[]);

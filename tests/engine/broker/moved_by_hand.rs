@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use highwater_broker::DeleteRecords;
 use highwater_cli::CommandLine;
-use highwater_config::{Sources, load};
 use highwater_env::{Disk, FileSystem, ManualClock};
 use highwater_types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 use tempfile::TempDir;
@@ -249,8 +248,7 @@ async fn with_outdated_copy(node: &Node) -> TempDir {
 
 fn give_up(node: &mut Node, refusal: &str) -> String {
     let (_, ids) = refusal.split_once("highwater.lost.directory.ids=").expect(refusal);
-    let flags = vec![("highwater.lost.directory.ids".to_owned(), ids.to_owned())];
-    node.settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    node.set(&[("highwater.lost.directory.ids", ids)]);
     format!("highwater.lost.directory.ids={ids}")
 }
 

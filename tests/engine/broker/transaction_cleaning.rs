@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_broker::TRANSACTION_STATE;
-use highwater_config::{BrokerSettings, Sources};
 use highwater_coordinator::transactions::TransactionState;
 use highwater_log::{AbortedTransaction, Isolation};
 use highwater_records::batch::HEADER_LEN;
@@ -16,6 +15,7 @@ use TransactionVersion::{V1, V2};
 
 use crate::support::broker::{BrokerRun, Node, only};
 use crate::support::logs::bytes_of;
+use crate::support::settings::parse_settings;
 use crate::support::transactions::{Producer, describe};
 
 const KEYS: usize = 5;
@@ -29,9 +29,7 @@ const SMALL: [(&str, &str); 3] = [
 
 fn node() -> Node {
     let flags = [("log.cleaner.backoff.ms", "0"), ("transaction.state.log.num.partitions", "1")];
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
-    let sources = Sources { flags, ..Sources::default() };
-    let settings: BrokerSettings = highwater_config::load(sources).expect("valid").settings;
+    let settings = parse_settings(&flags);
     Node { settings, ..Node::new() }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_broker::Acks;
-use highwater_config::{BrokerSettings, Sources};
+use highwater_config::BrokerSettings;
 use highwater_env::ManualClock;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_types::Timestamp;
@@ -14,6 +14,7 @@ use highwater_types::Timestamp;
 use super::panics;
 use crate::support::broker::{BrokerRun, Node};
 use crate::support::faulty_files::Faults;
+use crate::support::settings::parse_settings;
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::support::tier;
 
@@ -32,8 +33,7 @@ const COMPACT: [(&str, &str); 4] = [
 ];
 
 fn settings() -> BrokerSettings {
-    let flags = vec![("log.cleaner.backoff.ms".to_owned(), "0".to_owned())];
-    highwater_config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
+    parse_settings(&[("log.cleaner.backoff.ms", "0")])
 }
 
 /// Builds the record for the offset `number`.

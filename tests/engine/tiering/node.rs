@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use highwater_app as app;
 use highwater_app::{Running, StartArgs};
 use highwater_broker::{Broker, Lookup, Partition};
-use highwater_config::{Sources, load};
 use highwater_env::{Disk, Env, FileSystem, ManualClock};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use tempfile::TempDir;
@@ -16,6 +15,7 @@ use tokio::runtime::Runtime;
 
 use crate::support::contents::snapshot_directory;
 use crate::support::faulty_files::{Faults, FaultyFiles};
+use crate::support::settings::parse_settings;
 use crate::support::simulated_disk::SimulatedDisk;
 
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -97,10 +97,8 @@ impl Node {
     pub fn start_with(&mut self, more: &[(&str, &str)]) -> Result<(), String> {
         assert!(self.process.is_none(), "two brokers would compete for the store");
         let data = self.data();
-        let flags = SETTINGS.into_iter().chain([("log.dirs", data.to_str().unwrap())]);
-        let flags = flags.chain(more.iter().copied());
-        let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+        let own = [("log.dirs", data.to_str().unwrap())];
+        let settings = parse_settings(&[&SETTINGS[..], &own, more].concat());
         let mut env = Env { clock: Arc::<ManualClock>::clone(&self.clock), ..Env::system() };
         if let Some(disk) = &self.disk {
             self.faults = Arc::new(Faults::of(Arc::new(disk.clone())));

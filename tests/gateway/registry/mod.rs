@@ -23,7 +23,6 @@ use std::time::Duration;
 use axum::body::Body;
 use highwater::testing::TestBroker;
 use highwater_app::StartArgs;
-use highwater_config::{Sources, load};
 use highwater_env::Env;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -33,6 +32,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, Reply};
 use crate::raw::Connection;
+use crate::support::settings::parse_settings;
 
 const V1: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -97,8 +97,7 @@ fn start_in(directory: &str, gateway: &str) -> TestBroker {
         ("log.dirs", directory),
         ("highwater.gateway.listen", gateway),
     ];
-    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    let settings = parse_settings(&flags);
     TestBroker::start_with(StartArgs { env: Env::system(), settings }).unwrap()
 }
 

@@ -120,9 +120,10 @@ async fn without_an_authorizer_security_is_disabled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn acls_beyond_the_memory_limit_are_rejected() {
     let settings = [AUTHORIZER, SUPER_USER];
-    let broker = TestBroker::start_from(crate::broker::parse_settings(&settings), |settings| {
-        settings.memory_bytes = 16 << 20;
-    });
+    let broker =
+        TestBroker::start_from(crate::support::settings::parse_settings(&settings), |settings| {
+            settings.memory_bytes = 16 << 20;
+        });
     let broker = broker.await;
     let admin = Peer::connect(broker.address).await;
     let tenant = tenant(broker.address).await;

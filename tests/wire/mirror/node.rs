@@ -14,10 +14,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::contents::Contents;
-use crate::broker::parse_settings;
 use crate::operator;
 use crate::support::golden;
 use crate::support::raw::Connection;
+use crate::support::settings::parse_settings;
 
 pub(super) type Settings<'a> = &'a [(&'a str, &'a str)];
 

@@ -8,9 +8,9 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::broker::parse_settings;
 use crate::recording::{self, Step, assert_no_step_differs, difference};
 use crate::support::golden;
+use crate::support::settings::parse_settings;
 
 /// Recorded from Kafka 4.4.0 by `tests/golden/quotas/capture.py`.
 const RECORDED: &[u8] = include_bytes!("../../golden/quotas/responses.jsonl.gz");

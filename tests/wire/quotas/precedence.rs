@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::broker::parse_settings;
+use crate::support::settings::parse_settings;
 
 const ALICE: (&str, Option<&str>) = ("user", Some("alice"));
 const ANY_USER: (&str, Option<&str>) = ("user", None);

@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 use highwater_env::{Env, ManualClock};
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::operator;
+use crate::support::settings::parse_settings;
 
 const PLAIN_JAAS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
 const INITIAL_USERS: &str = "highwater.scram.initial.users";

@@ -12,7 +12,7 @@ use highwater_metadata::journal::rewind::rewind;
 use super::FLAGS;
 use super::client::*;
 use super::users::{alter, names, start_at, upsertion};
-use crate::broker::parse_settings;
+use crate::support::settings::parse_settings;
 
 const METADATA: &str = "__cluster_metadata-0";
 const SNAPSHOT_BYTES: &str = "metadata.log.max.record.bytes.between.snapshots";

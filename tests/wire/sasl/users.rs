@@ -12,11 +12,11 @@ use kafka_protocol::messages::*;
 
 use super::client::*;
 use super::{FLAGS, INITIAL_USERS, sasl_address, start};
-use crate::broker::parse_settings;
 use crate::calls::call;
 use crate::member::text;
 use crate::peer::Peer;
 use crate::support::golden;
+use crate::support::settings::parse_settings;
 
 const ALICE: Scram<'static> = Scram { mechanism: SHA_256, user: "alice", password: "secret" };
 

@@ -11,13 +11,14 @@ use kafka_protocol::messages::describe_share_group_offsets_response::DescribeSha
 use kafka_protocol::messages::*;
 
 use super::ShareMember;
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
 use crate::calls::{Session, call};
 use crate::member::text;
 use crate::operator::{metrics, value};
 use crate::peer::Peer;
 use crate::records::batch;
 use crate::support::golden;
+use crate::support::settings::parse_settings;
 
 const DESCRIBE_OFFSETS: i16 = 90;
 pub(super) const ALTER_OFFSETS: i16 = 91;

@@ -13,10 +13,10 @@ use kafka_protocol::messages::MetadataRequest;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{TIMEOUT, producer, send, values, with_orders};
-use crate::broker::parse_settings;
 use crate::support::faulty_files::{Faults, FaultyFiles};
 use crate::support::isolation::is_isolated;
 use crate::support::raw::Connection;
+use crate::support::settings::parse_settings;
 
 /// The name and partition count of every topic.
 fn topics(bootstrap_servers: &str) -> Vec<(String, usize)> {

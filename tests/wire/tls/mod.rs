@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 
 use highwater_config::{BrokerSettings, Listener};
 
-use crate::broker::{TestBroker, parse_settings};
+use crate::broker::TestBroker;
+use crate::support::settings::parse_settings;
 
 const KEY_STORE: &str = "ssl.keystore.location";
 const TRUST_STORE: &str = "ssl.truststore.location";

@@ -13,13 +13,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use highwater_broker::{Acks, Produce, ProduceBatch};
-use highwater_config::{Sources, load};
 use highwater_env::{FileSystem, ManualClock, OpenMode};
 use highwater_types::Timestamp;
 
 use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node};
 use crate::support::faulty_files::Faults;
+use crate::support::settings::parse_settings;
 use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -28,8 +28,7 @@ const JOURNAL: &str = "highwater-journal";
 fn simulated(settings: &[(&str, &str)]) -> (Node, SimulatedDisk, Arc<ManualClock>) {
     let disk = SimulatedDisk::new();
     let clock = Arc::new(ManualClock::new(BEGIN));
-    let flags = settings.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
+    let settings = parse_settings(settings);
     (Node { settings, ..Node::on_simulated_disk(&disk, &clock) }, disk, clock)
 }
 

@@ -8,12 +8,12 @@ use highwater_env::{Clock, Env, ManualClock};
 use highwater_types::Timestamp;
 
 use super::*;
-use crate::broker::parse_settings;
 use crate::messages;
 use crate::peer::api;
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 use crate::sasl::{FLAGS, PLAIN_JAAS};
 use crate::support::golden;
+use crate::support::settings::parse_settings;
 
 const STEPS: &[u8] = include_bytes!("../../../golden/sasl/tokens.jsonl.gz");
 const SETTINGS: [(&str, &str); 4] = [
