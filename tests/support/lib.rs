@@ -13,6 +13,7 @@ pub mod allocator;
 pub mod batches;
 pub mod broker;
 pub mod cluster;
+pub mod commands;
 pub mod consumer;
 pub mod contents;
 pub mod data_directories;

@@ -3,22 +3,14 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use highwater_cli::{CommandError, CommandLine};
+use highwater_cli::CommandError;
 
 use crate::broker::TestBroker;
+use crate::support::commands::run_line_async;
 
 /// Runs `highwater ...` against the broker.
 pub(crate) async fn run(broker: &TestBroker, words: &str) -> Result<String, CommandError> {
-    let line = format!("highwater {words} --broker {}", broker.address);
-    let run = move || {
-        let words = line.split_whitespace().collect::<Vec<_>>();
-        let arguments = CommandLine::try_parse_from(&words)
-            .map_err(|error| CommandError::Usage(error.to_string()))?;
-        let mut out = Vec::new();
-        arguments.command.unwrap().run(&mut out)?;
-        Ok(String::from_utf8(out).unwrap())
-    };
-    tokio::task::spawn_blocking(run).await.unwrap()
+    run_line_async(format!("{words} --broker {}", broker.address)).await
 }
 
 /// Scrapes `/metrics`. The broker must have an HTTP listener.
@@ -55,16 +47,7 @@ pub(crate) fn value(metrics: &str, series: &str) -> Option<f64> {
 
 /// Like [`run`], for the commands that the released `Arguments` lacks.
 pub(crate) async fn run_added(broker: &TestBroker, words: &str) -> Result<String, String> {
-    let line = format!("highwater {words} --broker {}", broker.address);
-    let run = move || {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let parsed = highwater_cli::CommandLine::try_parse_from(&words)
-            .map_err(|error| error.to_string())?;
-        let mut out = Vec::new();
-        parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(out).unwrap())
-    };
-    tokio::task::spawn_blocking(run).await.unwrap()
+    run(broker, words).await.map_err(|error| error.to_string())
 }
 
 /// Splits each line into whitespace-separated fields.

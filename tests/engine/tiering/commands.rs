@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use highwater_cli::CommandLine;
 use highwater_metadata::ConfigResource;
 use highwater_types::TopicName;
 use kafka_protocol::messages::InitProducerIdRequest;
@@ -16,10 +15,7 @@ use crate::support::contents::snapshot_directory;
 use crate::support::data_directories::DataDirectories;
 
 pub fn run(words: &[&str]) -> Result<String, String> {
-    let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
-    let mut output = Vec::new();
-    line.command.unwrap().run(&mut output).map_err(|error| error.to_string())?;
-    Ok(String::from_utf8(output).unwrap())
+    crate::support::commands::run(words).map_err(|error| error.to_string())
 }
 
 pub fn word(path: &Path) -> &str {

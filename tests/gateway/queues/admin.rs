@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use highwater_cli::CommandLine;
 use serde_json::json;
 
 use super::{cli, start, start_queue, values};
@@ -162,9 +161,6 @@ fn a_repair_of_the_share_state_warns_that_queues_deliver_records_again() {
             fs::write(segment, bytes).unwrap();
         }
     }
-    let line = CommandLine::try_parse_from(&["highwater", "repair", data.to_str().unwrap()]);
-    let mut output = Vec::new();
-    line.unwrap().command.unwrap().run(&mut output).unwrap();
-    let output = String::from_utf8(output).unwrap();
+    let output = crate::support::commands::run(&["repair", data.to_str().unwrap()]).unwrap();
     assert!(output.contains("deliver records again"), "{output}");
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use highwater_cli::CommandLine;
 use tempfile::NamedTempFile;
 
 use super::PARTITIONS;
@@ -12,6 +11,7 @@ use crate::client::TopicPartition;
 use crate::client::data::{self, Isolation, LATEST};
 use crate::node::{Node, Shutdown};
 use crate::settings::Profile;
+use crate::support::commands::run_line;
 use crate::support::relay::Relay;
 
 /// The mirror keeps real time, and waits up to two seconds between two attempts.
@@ -69,11 +69,8 @@ impl Side {
     }
 
     pub(super) fn try_command(&self, command: &str) -> Result<String, String> {
-        let line = format!("highwater mirror {command} --broker {}", self.node.address());
-        let parsed = CommandLine::try_parse_from(&Vec::from_iter(line.split(' '))).unwrap();
-        let mut out = Vec::new();
-        parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(out).unwrap())
+        let line = format!("mirror {command} --broker {}", self.node.address());
+        run_line(&line).map_err(|error| error.to_string())
     }
 
     /// A promotion that a crash has interrupted goes on by itself.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use highwater::testing::TestBroker;
 use highwater_app::StartArgs;
-use highwater_cli::{CommandError, CommandLine};
+use highwater_cli::CommandError;
 use highwater_env::Env;
 use highwater_records::scan::scan;
 use serde_json::Value;
@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::contents::Contents;
 use crate::operator;
+pub(super) use crate::support::commands::run_line as run;
 use crate::support::golden;
 use crate::support::raw::Connection;
 use crate::support::settings::parse_settings;
@@ -227,16 +228,6 @@ pub(super) fn write_file(directory: &Path, source: &str, lines: &str) -> PathBuf
     let path = directory.join("source.properties");
     std::fs::write(&path, format!("bootstrap.servers={source}\n{lines}\n")).unwrap();
     path
-}
-
-/// Runs `highwater` with these arguments, and returns its output.
-pub(super) fn run(words: &str) -> Result<String, CommandError> {
-    let words = Vec::from_iter(["highwater"].into_iter().chain(words.split_whitespace()));
-    let parsed = CommandLine::try_parse_from(&words);
-    let parsed = parsed.map_err(|error| CommandError::Usage(error.to_string()))?;
-    let mut out = Vec::new();
-    parsed.command.unwrap().run(&mut out)?;
-    Ok(String::from_utf8(out).unwrap())
 }
 
 /// The protocol offers nothing to wait on, so this polls, as an operator does.

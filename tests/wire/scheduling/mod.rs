@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use highwater::testing::TestBroker;
 use highwater_app::StartArgs;
-use highwater_cli::CommandLine;
 use highwater_env::{Clock, Env, ManualClock};
 use highwater_records::builder::BatchTemplate;
 use highwater_types::Timestamp;
@@ -29,6 +28,7 @@ use kafka_protocol::messages::{
 
 use crate::member::text;
 use crate::pipelining::topic_name;
+use crate::support::commands::run_line;
 use crate::support::raw::Connection;
 use crate::support::scheduling::{Message, encode};
 use crate::support::serving::settings;
@@ -201,11 +201,7 @@ impl Fixture {
 
 /// Runs a command, and returns its output or its error.
 fn run(words: &str) -> Result<String, String> {
-    let words: Vec<_> = ["highwater"].into_iter().chain(words.split(' ')).collect();
-    let command = CommandLine::try_parse_from(&words).unwrap().command;
-    let mut out = Vec::new();
-    command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
-    Ok(String::from_utf8(out).unwrap())
+    run_line(words).map_err(|error| error.to_string())
 }
 
 /// Repeats a request until its condition holds.

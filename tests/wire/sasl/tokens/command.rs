@@ -1,26 +1,19 @@
 //! The `highwater token` command, and logging in with a token from a command.
 
-use highwater_cli::CommandLine;
 use highwater_env::Clock;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::operator::fields;
+use crate::support::commands::run_line_async;
 
 /// `login` has the options that name the user and the mechanism.
 async fn run(address: SocketAddr, login: (&str, &str), words: &str) -> Result<String, String> {
     let password = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&password, login.1).unwrap();
     let file = password.path().display();
-    let line = format!("highwater {words} -b {address} {} --sasl-password-file {file}", login.0);
-    let run = move || {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let parsed = CommandLine::try_parse_from(&words).map_err(|error| error.to_string())?;
-        let mut out = Vec::new();
-        parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(out).unwrap())
-    };
-    tokio::task::spawn_blocking(run).await.unwrap()
+    let line = format!("{words} -b {address} {} --sasl-password-file {file}", login.0);
+    run_line_async(line).await.map_err(|error| error.to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]
