@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use highwater_app::cluster::{Join, JoinState, Network, join};
 use highwater_app::{Running, StartArgs};
@@ -25,15 +25,14 @@ use kafka_protocol::messages::{
     ListOffsetsRequest,
 };
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 use super::fake_etcd::FakeEtcd;
 use super::group_requests::text;
+pub use super::instance::HANG_TIMEOUT;
+use super::instance::{Instance, finish};
 use super::raw::Connection;
 use super::requests::produce_batch;
 use super::scheduling::{Message, encode};
-
-pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 const SETTINGS: [(&str, &str); 9] = [
     ("listeners", "PLAINTEXT://127.0.0.1:0"),
@@ -50,7 +49,7 @@ const SETTINGS: [(&str, &str); 9] = [
 /// Every method that changes the brokers or the replicas returns once the cluster has settled.
 pub struct TestCluster {
     /// By node id. The controller is the one that has run for the longest.
-    brokers: BTreeMap<i32, (Runtime, Running)>,
+    brokers: BTreeMap<i32, Instance>,
     pub etcd: FakeEtcd,
     root: TempDir,
     /// For the brokers that start from now on.
@@ -99,36 +98,30 @@ impl TestCluster {
             own.into_iter().chain(self.location()).map(|(key, value)| (key.to_owned(), value));
         let flags = self.settings.iter().cloned().chain(own).collect();
         let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
         let args = StartArgs { env: Env::system(), settings };
-        let running =
-            finish(&runtime, join(args, Network::default(), Join::First, JoinState::default()));
-        self.brokers.insert(id, (runtime, running.map_err(|error| error.to_string())?));
+        let startup = join(args, Network::default(), Join::First, JoinState::default());
+        self.brokers.insert(id, Instance::start(startup)?);
         Ok(())
     }
 
     /// A clean shutdown.
     pub fn stop(&mut self, id: i32) {
-        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
-        finish(&runtime, running.stop()).expect("a clean shutdown");
-        runtime.shutdown_timeout(HANG_TIMEOUT);
+        self.brokers.remove(&id).expect("a running broker").stop().expect("a clean shutdown");
         self.settle();
     }
 
     /// The other brokers fence this one, which then shuts down without acknowledging anything more.
     pub fn crash(&mut self, id: i32) {
-        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
+        let instance = self.brokers.remove(&id).expect("a running broker");
         self.etcd.expire_lease_of(id);
         self.settle();
         // Its cache is offline by now.
-        let _ = finish(&runtime, running.stop());
-        runtime.shutdown_timeout(HANG_TIMEOUT);
+        let _ = instance.stop();
     }
 
     /// The broker ends as a killed process does: its ports close, and its lease remains.
     pub fn kill(&mut self, id: i32) {
-        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
+        let Instance { runtime, running } = self.brokers.remove(&id).expect("a running broker");
         runtime.shutdown_timeout(HANG_TIMEOUT);
         drop(running);
         self.settle();
@@ -137,7 +130,7 @@ impl TestCluster {
     /// All brokers end at once, so that none takes over from another.
     pub fn crash_all(&mut self) {
         self.etcd.expire_leases();
-        for (runtime, running) in std::mem::take(&mut self.brokers).into_values() {
+        for Instance { runtime, running } in std::mem::take(&mut self.brokers).into_values() {
             drop(running);
             runtime.shutdown_timeout(HANG_TIMEOUT);
         }
@@ -148,7 +141,7 @@ impl TestCluster {
     }
 
     pub fn running(&self, id: i32) -> &Running {
-        &self.brokers[&id].1
+        &self.brokers[&id].running
     }
 
     pub fn connect(&self, id: i32) -> Connection {
@@ -187,7 +180,8 @@ impl TestCluster {
 
     /// The newest image that any broker has.
     pub fn image(&self) -> Arc<Image> {
-        let images = self.brokers.values().map(|(_, running)| running.broker().metadata.image());
+        let images =
+            self.brokers.values().map(|instance| instance.running.broker().metadata.image());
         images.max_by_key(|image| image.end_offset).expect("a running broker")
     }
 
@@ -289,7 +283,7 @@ impl TestCluster {
     /// For a change that nothing announces.
     pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let started = Instant::now();
-        let (runtime, _) = self.brokers.values().next().expect("a broker");
+        let runtime = &self.brokers.values().next().expect("a broker").runtime;
         while !holds() {
             assert!(started.elapsed() < HANG_TIMEOUT, "timed out waiting until {what}");
             runtime.block_on(async { tokio::time::sleep(HANG_TIMEOUT / 6_000).await });
@@ -310,7 +304,7 @@ impl TestCluster {
                 let mut partitions = (0..).zip(&topic.partitions);
                 partitions.all(|(index, state)| self.is_served(topic.name.as_str(), index, state))
             })
-            && self.brokers.values().all(|(_, running)| is_current(running))
+            && self.brokers.values().all(|instance| is_current(&instance.running))
     }
 
     fn is_served(&self, topic: &str, index: i32, state: &PartitionState) -> bool {
@@ -340,15 +334,11 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        for (runtime, running) in std::mem::take(&mut self.brokers).into_values().rev() {
+        for Instance { runtime, running } in std::mem::take(&mut self.brokers).into_values().rev() {
             if !std::thread::panicking() {
                 let _ = finish(&runtime, running.stop());
             }
             runtime.shutdown_background();
         }
     }
-}
-
-fn finish<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
-    runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await }).expect("it hangs")
 }

@@ -25,6 +25,7 @@ pub mod golden;
 pub mod group_requests;
 pub mod groups;
 pub mod http_server;
+pub mod instance;
 pub mod isolation;
 pub mod logs;
 pub mod metadata_logs;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use highwater_app as app;
 use highwater_app::{Running, StartArgs};
@@ -11,14 +11,14 @@ use highwater_broker::{Broker, Lookup, Partition};
 use highwater_env::{Disk, Env, FileSystem, ManualClock};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 use crate::support::contents::snapshot_directory;
 use crate::support::faulty_files::{Faults, FaultyFiles};
+pub use crate::support::instance::HANG_TIMEOUT;
+use crate::support::instance::Instance;
 use crate::support::settings::parse_settings;
 use crate::support::simulated_disk::SimulatedDisk;
 
-pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time of the first record.
 pub const BEGIN_MS: i64 = 1_700_000_000_000;
 pub const HOUR_MS: i64 = 3_600_000;
@@ -43,7 +43,7 @@ const SETTINGS: [(&str, &str); 10] = [
 
 /// The log directory, store and clock that successive runs of a broker share.
 pub struct Node {
-    process: Option<(Runtime, Running)>,
+    process: Option<Instance>,
     /// Has the directory `store`, and `data` unless the disk is simulated.
     pub root: TempDir,
     /// `None` for the real disk.
@@ -104,10 +104,7 @@ impl Node {
             self.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
             env.files = Arc::new(FaultyFiles(Arc::clone(&self.faults)));
         }
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.worker_threads(1).enable_all().build().unwrap();
-        let running = finish(&runtime, app::start(StartArgs { env, settings }));
-        self.process = Some((runtime, running.map_err(|error| error.to_string())?));
+        self.process = Some(Instance::start(app::start(StartArgs { env, settings }))?);
         Ok(())
     }
 
@@ -116,23 +113,20 @@ impl Node {
     }
 
     pub fn try_stop(&mut self) -> Result<(), String> {
-        let Some((runtime, running)) = self.process.take() else { return Ok(()) };
-        let stopped = finish(&runtime, running.stop());
-        runtime.shutdown_timeout(HANG_TIMEOUT);
-        stopped.map_err(|error| error.to_string())
+        self.process.take().map_or(Ok(()), Instance::stop)
     }
 
     /// Leaves a cluster as if the last summary had timed out, so that the log objects are needed.
     pub fn stop_without_summary(&mut self) {
-        let (runtime, running) = self.process.take().unwrap();
-        let broker = Arc::clone(running.broker());
-        finish(&runtime, runtime.spawn_blocking(move || broker.close())).unwrap().unwrap();
-        runtime.shutdown_timeout(HANG_TIMEOUT);
+        let instance = self.process.take().unwrap();
+        let broker = Arc::clone(instance.running.broker());
+        instance.finish(instance.runtime.spawn_blocking(move || broker.close())).unwrap().unwrap();
+        instance.runtime.shutdown_timeout(HANG_TIMEOUT);
     }
 
     /// Waits until the broker asks to be stopped.
     pub fn wait_for_failure(&self) {
-        finish(&self.process.as_ref().unwrap().0, self.running().failed());
+        self.instance().finish(self.running().failed());
     }
 
     pub fn restart(&mut self) {
@@ -171,7 +165,7 @@ impl Node {
             // Nothing announces a power cut.
             let round =
                 async { tokio::time::timeout(HANG_TIMEOUT / 10_000, rounds.changed()).await };
-            let _ = self.process.as_ref().unwrap().0.block_on(round);
+            let _ = self.instance().runtime.block_on(round);
         }
         self.run_blocking(move || drop(partition.cleaning().lock()));
     }
@@ -182,17 +176,21 @@ impl Node {
         while !holds() {
             assert!(started.elapsed() < HANG_TIMEOUT, "timed out waiting until {what}");
             let pause = async { tokio::time::sleep(HANG_TIMEOUT / 2_000).await };
-            self.process.as_ref().unwrap().0.block_on(pause);
+            self.instance().runtime.block_on(pause);
         }
     }
 
     fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
-        let (runtime, _) = self.process.as_ref().unwrap();
-        finish(runtime, runtime.spawn_blocking(work)).unwrap();
+        let instance = self.instance();
+        instance.finish(instance.runtime.spawn_blocking(work)).unwrap();
+    }
+
+    fn instance(&self) -> &Instance {
+        self.process.as_ref().unwrap()
     }
 
     pub fn running(&self) -> &Running {
-        &self.process.as_ref().unwrap().1
+        &self.instance().running
     }
 
     pub fn broker(&self) -> &Arc<Broker> {
@@ -266,7 +264,7 @@ impl Drop for Node {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             self.stop();
-        } else if let Some((runtime, running)) = self.process.take() {
+        } else if let Some(Instance { runtime, running }) = self.process.take() {
             drop(running);
             runtime.shutdown_background();
         }
@@ -281,8 +279,4 @@ fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
     let mut items = Vec::from_iter(items);
     items.sort();
     items
-}
-
-fn finish<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
-    runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await }).expect("it hangs")
 }
