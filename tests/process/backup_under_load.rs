@@ -22,9 +22,9 @@ use rdkafka::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
 use crate::harness::{
-    self, BrokerProcess, TIMEOUT, committed_offset, config, create_topic, free_address,
-    group_client,
+    self, TIMEOUT, committed_offset, config, create_topic, free_address, group_client,
 };
+use crate::support::process::Process;
 use crate::support::strict_check;
 use crate::support::strict_check::Closed;
 use crate::support::tier::short_or_long;
@@ -175,7 +175,7 @@ fn under_load(
     calls: usize,
     mut step: impl FnMut(usize, &Acknowledged),
 ) {
-    let _broker = BrokerProcess::start(data, address, settings);
+    let _broker = Process::launch(data, address, settings);
     create_topic(address, WHOLE, PARTITIONS);
     create_topic(address, SOURCE, 1);
     create_topic(address, PLAIN, 1);
@@ -283,7 +283,7 @@ fn verify_restore_at(
     number: usize,
 ) -> (i64, i64) {
     let address = free_address();
-    let mut broker = BrokerProcess::start(first, &address, settings);
+    let mut broker = Process::launch(first, &address, settings);
     let client = group_client(&address, "none");
     let metadata = client.fetch_metadata(None, TIMEOUT).expect("metadata");
     let later: Vec<&str> = metadata
@@ -306,7 +306,7 @@ fn verify_restore_at(
 /// are within their logs.
 fn verify_restore(directory: &Path, least: &Progress) {
     let address = free_address();
-    let mut broker = BrokerProcess::start(directory, &address, &[]);
+    let mut broker = Process::launch(directory, &address, &[]);
     verify_with_clients(&address, least);
     verify_compacted_topic(&Reader { address: &address }, least);
     broker.stop();

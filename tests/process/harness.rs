@@ -1,9 +1,6 @@
-//! A broker process that can be killed and restarted on a fixed address, and librdkafka clients for
-//! it.
+//! Fixed addresses for a broker that is killed and restarted, and librdkafka clients for it.
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -17,48 +14,6 @@ use socket2::{Domain, Socket, Type};
 
 /// A test fails if it makes no progress for this long.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The broker as a child process; killed when dropped.
-pub struct BrokerProcess(Child);
-
-impl BrokerProcess {
-    /// Starts the broker with additional `settings`.
-    pub fn start(data: &Path, address: &str, settings: &[String]) -> Self {
-        let process = Command::new(env!("CARGO_BIN_EXE_highwater"))
-            .args(["--data-dir", data.to_str().expect("plain text"), "--listen", address])
-            .args(settings.iter().flat_map(|setting| ["--set", setting]))
-            .env("RUST_LOG", "warn")
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the broker starts");
-        Self(process)
-    }
-
-    pub fn kill(&mut self) {
-        self.0.kill().expect("SIGKILL");
-        self.0.wait().expect("it ends");
-    }
-
-    /// Shuts the broker down cleanly.
-    pub fn stop(&mut self) {
-        let pid = i32::try_from(self.0.id()).expect("a process id is a small number");
-        // SAFETY: signals a child that has not been reaped yet.
-        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
-        assert!(self.0.wait().expect("it ends").success(), "a clean shutdown");
-    }
-
-    pub fn assert_alive(&mut self, round: u64) {
-        let ended = self.0.try_wait().expect("its state");
-        assert!(ended.is_none(), "the broker exited unexpectedly in round {round}: {ended:?}");
-    }
-}
-
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Returns a client configuration that reconnects quickly after a restart.
 pub fn config(address: &str) -> ClientConfig {

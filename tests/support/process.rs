@@ -101,6 +101,24 @@ impl Process {
         Self::spawn(command(), directory, &[("RUST_LOG", "error")], address)
     }
 
+    /// Starts a broker with `KEY=VALUE` settings, and returns at once, so that a test can also kill it
+    /// during its startup. Its standard output is discarded.
+    pub fn launch(directory: &Path, address: &str, settings: &[String]) -> Self {
+        let child = command()
+            .args(["--listen", address, "--data-dir"])
+            .arg(directory)
+            .args(settings.iter().flat_map(|setting| ["--set", setting]))
+            .env("RUST_LOG", "warn")
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("the binary starts");
+        Self {
+            child,
+            first_line: String::new(),
+            address: address.parse().expect("a socket address"),
+        }
+    }
+
     fn start_as(command: Command, directory: &Path, variables: &[(&str, &str)]) -> Self {
         Self::spawn(command, directory, variables, "127.0.0.1:0")
     }
@@ -128,6 +146,22 @@ impl Process {
             .and_then(|(_, rest)| rest.split(',').next()?.parse().ok())
             .unwrap_or_else(|| panic!("no address in `{first_line}`"));
         Self { child, first_line, address }
+    }
+
+    pub fn kill(&mut self) {
+        self.child.kill().expect("SIGKILL");
+        self.wait();
+    }
+
+    /// Shuts the broker down cleanly.
+    pub fn stop(&mut self) {
+        self.signal(libc::SIGTERM);
+        assert_eq!(self.wait(), Some(0), "a clean shutdown");
+    }
+
+    pub fn assert_alive(&mut self, round: u64) {
+        let ended = self.exit_status();
+        assert!(ended.is_none(), "the broker exited unexpectedly in round {round}: {ended:?}");
     }
 
     /// Shuts the broker down cleanly, and returns what it has logged since its startup line.

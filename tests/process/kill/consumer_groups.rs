@@ -17,11 +17,10 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 
 use highwater_env::Random as _;
 
-use crate::harness::{
-    BrokerProcess, TIMEOUT, config, create_topic, free_address, group_client, seeded, send,
-};
+use crate::harness::{TIMEOUT, config, create_topic, free_address, group_client, seeded, send};
 use crate::support::data_directories::DataDirectories;
 use crate::support::isolation::rerun_current_test;
+use crate::support::process::Process;
 use crate::support::tier::short_or_long;
 
 const TOPIC: &str = "shared";
@@ -105,7 +104,7 @@ fn run(protocol: &'static str) {
         "group.consumer.min.heartbeat.interval.ms=500".to_owned(),
         "group.consumer.heartbeat.interval.ms=500".to_owned(),
     ];
-    let mut broker = BrokerProcess::start(data.path(), &address, &settings);
+    let mut broker = Process::launch(data.path(), &address, &settings);
     create_topic(&address, TOPIC, PARTITIONS);
     let seen = Arc::new(Progress::default());
     let mut consumers: Vec<ConsumerProcess> =
@@ -120,7 +119,7 @@ fn run(protocol: &'static str) {
         } else {
             let acknowledged = seen.committed();
             broker.kill();
-            broker = BrokerProcess::start(data.path(), &address, &settings);
+            broker = Process::launch(data.path(), &address, &settings);
             assert_commits_cover(&address, &acknowledged);
         }
     }

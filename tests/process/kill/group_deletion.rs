@@ -7,10 +7,9 @@ use std::process::{Command, Output};
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::harness::{
-    BrokerProcess, TIMEOUT, committed_offset, create_topic, free_address, group_client,
-};
+use crate::harness::{TIMEOUT, committed_offset, create_topic, free_address, group_client};
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 
 const TOPICS: [&str; 2] = ["orders", "returns"];
 
@@ -18,7 +17,7 @@ const TOPICS: [&str; 2] = ["orders", "returns"];
 struct Machine {
     address: String,
     /// Dropped before the directories, which are then verified.
-    broker: BrokerProcess,
+    broker: Process,
     data: DataDirectories,
 }
 
@@ -67,8 +66,8 @@ impl Machine {
     }
 }
 
-fn start(data: &Path, address: &str) -> BrokerProcess {
-    BrokerProcess::start(data, address, &[])
+fn start(data: &Path, address: &str) -> Process {
+    Process::launch(data, address, &[])
 }
 
 fn commit(address: &str, group: &str, offset: i64) {

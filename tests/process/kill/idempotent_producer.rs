@@ -16,8 +16,9 @@ use rdkafka::{ClientContext, Message, Offset, TopicPartitionList};
 
 use highwater_env::Random as _;
 
-use crate::harness::{BrokerProcess, TIMEOUT, config, create_topic, free_address, seeded, send};
+use crate::harness::{TIMEOUT, config, create_topic, free_address, seeded, send};
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 use crate::support::tier::short_or_long;
 
 const PARTITIONS: usize = 4;
@@ -35,7 +36,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
     let random = seeded();
     let data = DataDirectories::one();
     let address = free_address();
-    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    let mut broker = Process::launch(data.path(), &address, &SETTINGS.map(String::from));
     create_topic(&address, TOPIC, PARTITIONS as i32);
     let seen = Arc::new(Deliveries::default());
     let load = Load::start(&address, Arc::clone(&seen));
@@ -44,7 +45,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
         let more = 1 + random.next_u64() % 3000;
         seen.wait_for_more(more, || broker.assert_alive(round));
         broker.kill();
-        broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+        broker = Process::launch(data.path(), &address, &SETTINGS.map(String::from));
         if round % 10 == 9 {
             seen.wait_for_more(1, || broker.assert_alive(round));
             assert_high_watermarks_cover(&address, &seen);

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::share_delivery::connect;
-use crate::harness::{BrokerProcess, create_topic, free_address};
+use crate::harness::{create_topic, free_address};
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 use crate::support::requests::produce_request;
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -25,7 +26,7 @@ fn the_offset_of_a_damaged_last_batch_is_not_assigned_again() {
         let data = DataDirectories::one();
         data.skip_verification();
         let address = free_address();
-        let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+        let mut broker = Process::launch(data.path(), &address, &[]);
         create_topic(&address, "t", 1);
         assert_eq!([produce(&address), produce(&address)], [(0, 0), (0, 1)]);
         broker.kill();
@@ -35,7 +36,7 @@ fn the_offset_of_a_damaged_last_batch_is_not_assigned_again() {
         let mut log = std::fs::read(&segment).unwrap();
         change(&mut log);
         std::fs::write(&segment, log).unwrap();
-        broker = BrokerProcess::start(data.path(), &address, &[]);
+        broker = Process::launch(data.path(), &address, &[]);
         assert_eq!(produce(&address), expected);
         broker.kill();
     }

@@ -13,9 +13,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::share_delivery::connect;
-use crate::harness::{BrokerProcess, TIMEOUT, config, create_topic, free_address, group_client};
+use crate::harness::{TIMEOUT, config, create_topic, free_address, group_client};
 use crate::support::data_directories::DataDirectories;
 use crate::support::group_requests::{commit_request, offset_of};
+use crate::support::process::Process;
 use crate::support::requests::produce_request;
 use crate::support::share::start_at;
 
@@ -47,7 +48,7 @@ struct Node {
     data: DataDirectories,
     address: String,
     settings: Vec<String>,
-    broker: BrokerProcess,
+    broker: Process,
 }
 
 impl Node {
@@ -55,7 +56,7 @@ impl Node {
         let data = DataDirectories::one();
         let address = free_address();
         let settings = vec![setting.to_owned()];
-        let broker = BrokerProcess::start(data.path(), &address, &settings);
+        let broker = Process::launch(data.path(), &address, &settings);
         create_topic(&address, "t", 1);
         produce(&address, 10);
         Self { data, address, settings, broker }
@@ -66,7 +67,7 @@ impl Node {
     }
 
     fn start_again(&mut self) {
-        self.broker = BrokerProcess::start(self.data.path(), &self.address, &self.settings);
+        self.broker = Process::launch(self.data.path(), &self.address, &self.settings);
     }
 
     /// Loses the later half of the records, and then writes 20 records.

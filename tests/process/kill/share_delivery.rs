@@ -12,9 +12,10 @@ use kafka_protocol::messages::{MetadataRequest, ShareFetchResponse};
 use uuid::Uuid;
 
 use super::share_state::highwater;
-use crate::harness::{BrokerProcess, TIMEOUT, create_topic, free_address, seeded};
+use crate::harness::{TIMEOUT, create_topic, free_address, seeded};
 use crate::support::batches::batch;
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 use crate::support::raw::Connection;
 use crate::support::requests::produce_batch;
 use crate::support::share::{ACCEPT, RELEASE, ShareMember, Verdict, acquired, start_at};
@@ -37,7 +38,7 @@ fn a_confirmed_acknowledgement_survives_a_kill() {
     let data = DataDirectories::one();
     let address = free_address();
     let random = seeded();
-    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut broker = Process::launch(data.path(), &address, &[]);
     create_topic(&address, "jobs", 1);
     let metadata = connect(&address).call(12, &MetadataRequest::default().with_topics(None));
     let topic_id = metadata.unwrap().topics[0].topic_id;
@@ -61,7 +62,7 @@ fn a_confirmed_acknowledgement_survives_a_kill() {
             confirmations.iter().nth(random.next_u64() as usize % 30);
             broker.kill();
         });
-        broker = BrokerProcess::start(data.path(), &address, &[]);
+        broker = Process::launch(data.path(), &address, &[]);
     }
     drop(connect(&address));
     work(&address, topic_id, "last", &ledger, &mpsc::channel().0).unwrap();
@@ -77,8 +78,7 @@ fn records_that_refill_a_shortened_log_are_delivered_under_any_durability() {
     let data = DataDirectories::one();
     let address = free_address();
     // No journal restores the records that the test removes.
-    let mut broker =
-        BrokerProcess::start(data.path(), &address, &["highwater.durability=os".into()]);
+    let mut broker = Process::launch(data.path(), &address, &["highwater.durability=os".into()]);
     create_topic(&address, "jobs", 1);
     let metadata = connect(&address).call(12, &MetadataRequest::default().with_topics(None));
     let topic_id = metadata.unwrap().topics[0].topic_id;
@@ -96,7 +96,7 @@ fn records_that_refill_a_shortened_log_are_delivered_under_any_durability() {
     let bytes = std::fs::read(&segment).unwrap();
     std::fs::write(&segment, &bytes[..bytes.len() / 2]).unwrap();
 
-    broker = BrokerProcess::start(data.path(), &address, &[]);
+    broker = Process::launch(data.path(), &address, &[]);
     produce(&address);
     // The truncation of the state is a reset, which makes the member fetch again.
     let fetch = ShareMember::new("g", "b", topic_id, 0).fetch(5, &[]);

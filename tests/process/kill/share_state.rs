@@ -8,9 +8,10 @@ use kafka_protocol::messages::{MetadataRequest, ShareAcknowledgeRequest};
 use uuid::Uuid;
 
 use super::share_delivery::connect;
-use crate::harness::{BrokerProcess, TIMEOUT, between_milliseconds, create_topic, free_address};
+use crate::harness::{TIMEOUT, between_milliseconds, create_topic, free_address};
 use crate::support::batches::batch;
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 use crate::support::raw::Connection;
 use crate::support::scheduling::fetch_at;
 use crate::support::share::{ACCEPT, ShareMember, acquired, start_at};
@@ -27,7 +28,7 @@ const SETTINGS: [&str; 2] =
 fn the_state_survives_the_pruning_of_its_log() {
     let data = DataDirectories::one();
     let address = free_address();
-    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    let mut broker = Process::launch(data.path(), &address, &SETTINGS.map(String::from));
     create_topic(&address, "jobs", 1);
     let mut connection = connect(&address);
     let metadata = connection.call(12, &MetadataRequest::default().with_topics(None)).unwrap();
@@ -52,7 +53,7 @@ fn the_state_survives_the_pruning_of_its_log() {
         assert!(started.elapsed() < TIMEOUT, "the log is not pruned");
     }
     broker.kill();
-    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    let mut broker = Process::launch(data.path(), &address, &SETTINGS.map(String::from));
     assert_eq!(next_offset(&address, topic_id), BATCHES * BATCH_RECORDS);
     broker.stop();
 
@@ -60,8 +61,7 @@ fn the_state_survives_the_pruning_of_its_log() {
     let path = |name: &str| files.path().join(name).display().to_string();
     highwater(&["backup", &path("all.tar.zst"), "--data-dir", data.path().to_str().unwrap()]);
     highwater(&["restore", &path("all.tar.zst"), "--data-dir", &path("early"), "--at", &point]);
-    let mut broker =
-        BrokerProcess::start(path("early").as_ref(), &address, &SETTINGS.map(String::from));
+    let mut broker = Process::launch(path("early").as_ref(), &address, &SETTINGS.map(String::from));
     assert_eq!(connect(&address).produce("jobs", records).unwrap().base_offset, BATCH_RECORDS);
     assert_eq!(next_offset(&address, topic_id), BATCH_RECORDS);
     broker.stop();
@@ -74,7 +74,7 @@ fn unwritten_dead_letters_are_resumed_after_a_kill_without_a_fetch() {
     let run = |words: &str| {
         highwater(&Vec::from_iter(words.split(' ').chain(["--broker", &address])));
     };
-    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut broker = Process::launch(data.path(), &address, &[]);
     create_topic(&address, "jobs", 1);
     let records = batch(&[(&b"job"[..], 1_700_000_000_000)], None);
     assert_eq!(connect(&address).produce("jobs", records).unwrap().error_code, 0);
@@ -83,7 +83,7 @@ fn unwritten_dead_letters_are_resumed_after_a_kill_without_a_fetch() {
     run("queue receive g --topic jobs --max 1 --ack reject");
     broker.kill();
 
-    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut broker = Process::launch(data.path(), &address, &[]);
     let mut connection = connect(&address);
     run("topic create dlq.g --set errors.deadletterqueue.group.enable=true");
     let (letters, _) = connection.fetch(&fetch_at("dlq.g", 0, 0, TIMEOUT / 2)).unwrap();
@@ -101,7 +101,7 @@ fn a_restore_to_a_time_at_which_a_deleted_record_awaited_its_dead_letter_is_refu
     let run = |words: &str| {
         highwater(&Vec::from_iter(words.split(' ').chain(["--broker", &address])));
     };
-    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut broker = Process::launch(data.path(), &address, &[]);
     create_topic(&address, "jobs", 1);
     let mut connection = connect(&address);
     let records = batch(&[(&b"job"[..], jiff::Timestamp::now().as_millisecond())], None);

@@ -15,10 +15,9 @@ use std::time::Duration;
 
 use highwater_env::{Random as _, SeededRandom};
 
-use crate::harness::{
-    BrokerProcess, committed_offset, create_topic, free_address, group_client, seeded,
-};
+use crate::harness::{committed_offset, create_topic, free_address, group_client, seeded};
 use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
 use crate::support::tier::short_or_long;
 use crate::transactional::producers::{End, GROUP, Producer, SOURCE, V1};
 use crate::transactional::reader::{Log, Reader};
@@ -86,7 +85,7 @@ struct Run<'a, P> {
     data: &'a Path,
     address: String,
     random: SeededRandom,
-    broker: BrokerProcess,
+    broker: Process,
     producer: P,
     bystander: Bystander<P>,
     expected: Log,
@@ -96,7 +95,7 @@ struct Run<'a, P> {
 
 impl<'a, P: Producer> Run<'a, P> {
     fn start(data: &'a Path, address: String, random: SeededRandom) -> Self {
-        let broker = BrokerProcess::start(data, &address, &[]);
+        let broker = Process::launch(data, &address, &[]);
         for (topic, partitions) in [(TOPIC, PARTITIONS), (BYSTANDER, 1), (SOURCE, 1)] {
             create_topic(&address, topic, partitions);
         }
@@ -155,7 +154,7 @@ impl<'a, P: Producer> Run<'a, P> {
 
     fn restart(&mut self) {
         self.broker.kill();
-        self.broker = BrokerProcess::start(self.data, &self.address, &[]);
+        self.broker = Process::launch(self.data, &self.address, &[]);
     }
 
     /// Kills the broker at a random time during `end`, which then continues against the restarted
@@ -171,7 +170,7 @@ impl<'a, P: Producer> Run<'a, P> {
             // This sleep selects the time of the kill; it does not wait for an event.
             std::thread::sleep(after);
             broker.kill();
-            *broker = BrokerProcess::start(data, address, &[]);
+            *broker = Process::launch(data, address, &[]);
             ending.join().expect("no panic")
         })
     }

@@ -8,7 +8,8 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, free_address};
+use crate::harness::free_address;
+use crate::support::process::Process;
 
 const TOOLS: &[&str] = &[
     "kafka-broker-api-versions",
@@ -58,11 +59,11 @@ impl Installation {
 
     /// Starts a broker with the settings under which Kafka's output was recorded. The tools wait
     /// for it.
-    fn start_broker(&self) -> BrokerProcess {
+    fn start_broker(&self) -> Process {
         self.start_broker_with(&[])
     }
 
-    fn start_broker_with(&self, more: &[&str]) -> BrokerProcess {
+    fn start_broker_with(&self, more: &[&str]) -> Process {
         let settings = [
             "node.id=0",
             "log.segment.delete.delay.ms=1000",
@@ -72,7 +73,7 @@ impl Installation {
         ];
         let data = self.directory.path().join("broker");
         let settings = Vec::from_iter(settings.iter().chain(more).map(ToString::to_string));
-        BrokerProcess::start(&data, &self.address, &settings)
+        Process::launch(&data, &self.address, &settings)
     }
 
     /// A command line as in `steps.txt`: single quotes group words.
