@@ -58,7 +58,7 @@ use highwater_env::{Random, SystemRandom};
 use highwater_test_support as support;
 
 use self::cluster::races::Race;
-use self::runner::Case;
+use self::runner::{Breadth, Case};
 
 const FIXED_SEEDS: u64 = 20;
 /// Seeds that found bugs. They are useful only while the generator draws the same operations, so
@@ -102,6 +102,8 @@ fn the_broker_keeps_everything_it_acknowledged() {
     let is_default = chosen.is_none() && deadline.is_none();
     let scenarios = if is_default { scenarios::all() } else { vec![] };
     let has_mistakes = is_default && support::tier::is_long() && cfg!(feature = "store");
+    let is_sample = is_default && !support::tier::is_long();
+    let breadth = if is_sample { Breadth::Sample } else { Breadth::All };
     let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
         (None, None) => Box::new(support::tier::seeds(FIXED_SEEDS).chain(REGRESSION_SEEDS)),
         (Some(chosen), None) => Box::new(chosen.into_iter()),
@@ -110,7 +112,7 @@ fn the_broker_keeps_everything_it_acknowledged() {
     };
     let seeds = seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end));
     runner::run_all(
-        scenarios.into_iter().chain(seeds.flat_map(Case::of_seed)),
+        scenarios.into_iter().chain(seeds.flat_map(|seed| Case::of_seed(seed, breadth))),
         has_mistakes.then_some(""),
     );
 }

@@ -49,13 +49,22 @@ enum Feature {
     Clocks,
 }
 
+/// Which features a seed below 100 has.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Breadth {
+    All,
+    /// Two, such that four consecutive seeds have each feature once.
+    Sample,
+}
+
 impl Feature {
-    /// Small seeds get all features, and the others take turns.
-    fn of_seed(seed: u64) -> Vec<Self> {
+    /// Small seeds get all features if that is requested, and the others take turns.
+    fn of_seed(seed: u64, breadth: Breadth) -> Vec<Self> {
         let first = [Self::Deliveries, Self::Gateway, Self::Tiering, Self::Cluster];
         let second = [Self::Jobs, Self::MixedDurability, Self::Mirror, Self::Clocks];
         let turn = (seed % 4) as usize;
         let mut features = match seed {
+            0..100 if breadth == Breadth::Sample => vec![first[turn], second[turn]],
             0..100 => [&first[..], &second].concat(),
             _ if REGRESSION_SEEDS_WITH_FEATURES.contains(&seed) => vec![first[turn]],
             _ if REGRESSION_SEEDS.contains(&seed) => Vec::new(),
@@ -69,13 +78,13 @@ impl Feature {
 
 impl Case {
     /// The main case, and a shorter one for each feature of the seed.
-    pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
+    pub fn of_seed(seed: u64, breadth: Breadth) -> impl Iterator<Item = Self> {
         let mut main = Self::generated(seed, OPERATIONS);
         if !REGRESSION_SEEDS.contains(&seed) {
             main.operations = streams::interleave(seed, access::interleave(seed, main.operations));
         }
         main.name += " (Main)";
-        let features = Feature::of_seed(seed);
+        let features = Feature::of_seed(seed, breadth);
         let has_cluster = features.iter().any(|feature| matches!(feature, Feature::Cluster));
         // Only every fourth of the larger seeds has a cluster.
         let turn = if seed < 100 { seed } else { seed / 4 };

@@ -27,3 +27,14 @@ pub fn seeds(count: u64) -> Range<u64> {
 pub fn sweep_stride() -> usize {
     short_or_long(7, 1)
 }
+
+/// The cases of a test with two parameters: every pair of values in the long form, and each value
+/// at least once in the short form.
+pub fn pairs<A: Copy, B: Copy>(firsts: &[A], seconds: &[B]) -> Vec<(A, B)> {
+    if is_long() {
+        let with_each = |&first| seconds.iter().map(move |&second| (first, second));
+        return firsts.iter().flat_map(with_each).collect();
+    }
+    let pairs = firsts.iter().copied().cycle().zip(seconds.iter().copied().cycle());
+    pairs.take(firsts.len().max(seconds.len())).collect()
+}

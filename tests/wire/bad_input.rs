@@ -72,7 +72,7 @@ async fn the_broker_survives_random_frames() {
     println!("random frames: seed {seed}");
     let dice = SeededRandom::new(seed);
     let broker = TestBroker::start().await;
-    for round in 0..3000 {
+    for round in 0..tier::short_or_long(600, 3000) {
         let len = (dice.next_u64() % 200) as usize;
         let noise: Vec<_> = (0..len).map(|_| dice.next_u64() as u8).collect();
         let payload = if round % 3 == 0 {

@@ -8,6 +8,7 @@ use super::repair::{
     offsets, remove_segment, tiered_cluster,
 };
 use super::{Cluster, SHORT_LOG};
+use crate::support::tier;
 
 /// Changes a segment of four batches, given the bytes of its batch at `offset`.
 fn damage(cluster: &Cluster, offset: i64, change: impl Fn(&mut Vec<u8>, Range<usize>)) {
@@ -143,14 +144,13 @@ fn with_transactions(commits: bool) -> Cluster {
 
 #[test]
 fn a_transaction_keeps_its_outcome_if_a_record_or_its_marker_is_changed() {
-    for (commits, expected) in [(true, &[9][..]), (false, &[0, 9])] {
-        for lost in [4, 5, 6] {
-            let cluster = with_transactions(commits);
-            damage(&cluster, lost, |bytes, batch| bytes[batch.end - 9] ^= 1);
-            cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
-            assert_eq!(aborted(&exported(&cluster, &[])), expected, "{lost}");
-            assert_eq!(aborted(&cluster.start()), expected, "{lost}");
-        }
+    let outcomes = [(true, &[9][..]), (false, &[0, 9])];
+    for ((commits, expected), lost) in tier::pairs(&outcomes, &[4, 5, 6]) {
+        let cluster = with_transactions(commits);
+        damage(&cluster, lost, |bytes, batch| bytes[batch.end - 9] ^= 1);
+        cluster.run(&["repair", "--read-segments", "--execute"]).unwrap();
+        assert_eq!(aborted(&exported(&cluster, &[])), expected, "{lost}");
+        assert_eq!(aborted(&cluster.start()), expected, "{lost}");
     }
 }
 

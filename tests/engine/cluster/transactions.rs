@@ -24,6 +24,7 @@ use crate::support::raw::Connection;
 use crate::support::requests::produce_batch;
 use crate::support::scheduling::{Message, decode, encode, fetch_at};
 use crate::support::share::start_at;
+use crate::support::tier;
 use crate::tiering::client::send;
 use crate::tiering::node::Node;
 
@@ -251,10 +252,7 @@ const CHANGES: [fn(&mut TestCluster); 6] = [
 
 #[test]
 fn an_open_transaction_ends_after_its_partitions_or_its_coordinator_have_moved() {
-    for (version, change) in [Version::One, Version::Two]
-        .into_iter()
-        .flat_map(|version| CHANGES.map(|change| (version, change)))
-    {
+    for (version, change) in tier::pairs(&[Version::One, Version::Two], &CHANGES) {
         let mut cluster = start(&[]);
         let mut producer = Producer::init(&cluster, version);
         producer.write(&cluster, "a");

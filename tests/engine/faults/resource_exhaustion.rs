@@ -31,7 +31,7 @@ async fn the_broker_recovers_from_a_disk_that_fills_at_any_byte() {
         if !full.await {
             break;
         }
-        limit += STEP_BYTES * tier::sweep_stride();
+        limit += STEP_BYTES * tier::short_or_long(43, 1);
     }
     assert!(limit > 2_000, "{limit}");
 }

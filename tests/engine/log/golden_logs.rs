@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::support::consumer::consume;
 use crate::support::golden::Golden;
 use crate::support::logs::{env, open_args, read_all};
+use crate::support::tier;
 
 /// The fixtures were written with this `index.interval.bytes`.
 const INDEX_INTERVAL: i32 = 256;
@@ -351,21 +352,19 @@ fn missing_indexes_and_snapshots_are_rebuilt_after_a_clean_shutdown() {
         &["index"],
         &["index", "timeindex", "txnindex", "snapshot"],
     ];
-    for fixture in ["clean-4.4", "clean-4.3", "clean-3.9"] {
-        for kinds in files {
-            let golden = Golden::unpack(fixture, "data.tar.gz");
-            remove_all(&golden, kinds);
-            for partition in golden.partitions() {
-                let expected = kafka_results(&golden.expected["topics"], &partition);
-                let replayed = kinds.contains(&"index") || kinds.contains(&"snapshot");
-                if expected.is_null() || (replayed && partition == NOT_REPLAYABLE) {
-                    continue;
-                }
-                println!("{fixture} {kinds:?} {partition}");
-                let mut log = Log::open(args(&golden, &partition, StartMode::Clean)).unwrap();
-                assert_results(&log, expected, &partition);
-                log.close().unwrap();
+    for (fixture, kinds) in tier::pairs(&["clean-4.4", "clean-4.3", "clean-3.9"], &files) {
+        let golden = Golden::unpack(fixture, "data.tar.gz");
+        remove_all(&golden, kinds);
+        for partition in golden.partitions() {
+            let expected = kafka_results(&golden.expected["topics"], &partition);
+            let replayed = kinds.contains(&"index") || kinds.contains(&"snapshot");
+            if expected.is_null() || (replayed && partition == NOT_REPLAYABLE) {
+                continue;
             }
+            println!("{fixture} {kinds:?} {partition}");
+            let mut log = Log::open(args(&golden, &partition, StartMode::Clean)).unwrap();
+            assert_results(&log, expected, &partition);
+            log.close().unwrap();
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::consumer::AbortFilter;
 use crate::support::logs::{NOW, bytes_of, limit, open, open_args};
 use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
+use crate::support::tier;
 
 /// One letter per offset: `p` is a plain record, `a` and `b` are transactional records of two
 /// producers, `A` and `B` their abort markers, `C` and `D` their commit markers.
@@ -79,7 +80,7 @@ fn damaged_variants(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
             bytes[at] ^= 1 << bit;
             bytes
         });
-    truncated.chain(filled).chain(flipped).collect()
+    truncated.chain(filled).chain(flipped.step_by(tier::sweep_stride())).collect()
 }
 
 /// Runs `check` on a copy of the log for each damaged variant of each file with the extension

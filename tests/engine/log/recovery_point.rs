@@ -13,6 +13,7 @@ use highwater_types::{LeaderEpoch, Offset};
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::logs::{NOW, open, open_args};
 use crate::support::simulated_disk::SimulatedDisk;
+use crate::support::tier;
 
 /// Together more than 1 MiB.
 const BATCHES: i32 = 400;
@@ -184,7 +185,7 @@ fn a_power_cut_during_an_index_rebuild_leaves_no_trusted_partial_index() {
                 if repaired.has_power() {
                     break;
                 }
-                for seed in 0..8 {
+                for seed in 0..tier::short_or_long(2, 8) {
                     let left = repaired.after_power_cut(seed).unwrap();
                     repair(&left, recovery_point);
                     assert!(

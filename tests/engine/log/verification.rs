@@ -12,6 +12,7 @@ use highwater_types::{LeaderEpoch, Offset};
 use crate::support::batches::{batch, checked};
 use crate::support::logs::{NOW, bytes_of, limit, open, open_args, read_all};
 use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
+use crate::support::tier;
 
 const DIRECTORY: &str = "/data/t-0";
 /// Each segment has four batches of three records.
@@ -110,7 +111,7 @@ fn every_flipped_bit_of_a_batch_stops_every_reader_at_that_batch() {
     let size = three_records().len();
     let intact = read_all(filled(&SimulatedDisk::new(), false).view(), Offset::ZERO);
     for (compact, number) in [(false, 0), (false, 5), (false, 7), (false, 11), (true, 6)] {
-        for bit in 0..8 * size {
+        for bit in (0..8 * size).step_by(tier::sweep_stride()) {
             let disk = SimulatedDisk::new();
             let log = filled(&disk, compact);
             let base = number as i64 / 4 * SEGMENT_OFFSETS;

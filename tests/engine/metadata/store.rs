@@ -13,6 +13,7 @@ use highwater_storage::LogDirectory;
 use highwater_types::{BrokerId, PartitionIndex, TopicId, TopicName};
 
 use crate::support::simulated_disk::{SimulatedDisk, below};
+use crate::support::tier;
 
 const NODE: BrokerId = BrokerId::new(3);
 
@@ -192,7 +193,7 @@ impl Model {
 
 #[test]
 fn the_store_matches_the_model_across_random_changes_and_restarts() {
-    for seed in 0..30 {
+    for seed in tier::seeds(30) {
         println!("seed {seed}");
         let random = SeededRandom::new(seed);
         let disk = SimulatedDisk::new();
@@ -212,7 +213,7 @@ fn the_store_matches_the_model_across_random_changes_and_restarts() {
 
 #[test]
 fn a_power_cut_loses_no_acknowledged_change() {
-    for seed in 0..200 {
+    for seed in tier::seeds(200) {
         println!("seed {seed}");
         let random = SeededRandom::new(seed);
         let mut disk = SimulatedDisk::new();
@@ -234,7 +235,7 @@ fn a_power_cut_loses_no_acknowledged_change() {
 /// The disk fails during startup or a change, and then the power is cut.
 #[test]
 fn a_disk_failure_stops_the_store_and_changes_stay_atomic() {
-    for seed in 0..300 {
+    for seed in tier::seeds(300) {
         println!("seed {seed}");
         let random = SeededRandom::new(seed);
         let disk = SimulatedDisk::new();

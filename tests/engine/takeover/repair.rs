@@ -17,6 +17,7 @@ use crate::support::faulty_files::Faults;
 use crate::support::golden::Golden;
 use crate::support::serving::{open_all, serve};
 use crate::support::simulated_disk::SimulatedDisk;
+use crate::support::tier;
 use crate::support::transactions::Producer;
 
 const METADATA: &str = "__cluster_metadata-0";
@@ -230,7 +231,7 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
         (&without_segment, "--drop-damaged", 4..8),
         (&without_segment, "--truncate", 4..12),
     ] {
-        for changes in 0.. {
+        for changes in (0..).step_by(tier::short_or_long(3, 1)) {
             stopped.use_disk(damaged.copy());
             stopped.disk.cut_power_at(changes);
             stopped.repair(&[choice, "--execute"]);

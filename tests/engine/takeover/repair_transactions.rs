@@ -15,6 +15,7 @@ use TransactionVersion::{V1, V2};
 
 use super::repair::{StoppedNode, run, view};
 use crate::support::consumer::consume;
+use crate::support::tier;
 use crate::support::transactions::Producer;
 
 /// Three transactions with records at 0, 2 and 4, of which the second has lost its marker.
@@ -213,18 +214,17 @@ async fn no_single_damaged_batch_changes_an_outcome() {
     let mut stopped = StoppedNode::new();
     let committed = write_history(&stopped, &[SMALL_SEGMENTS], INTERLEAVED).await;
     let intact = stopped.disk.copy();
-    for lost in 0..INTERLEAVED.split(' ').count() {
-        for damaged in ranges {
-            stopped.use_disk(intact.copy());
-            let path = stopped.segment("t-0", lost as i64 / 2 * 2);
-            let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
-            let position = scan(&bytes).nth(lost % 2).unwrap().0;
-            damaged.iter().for_each(|at| bytes[position + at] ^= 1);
-            overwrite(&stopped, &path, &bytes);
-            let report = stopped.repair(&["--drop-damaged", "--execute"]);
-            let kept = Vec::from_iter(committed.iter().copied().filter(|at| *at != lost as i64));
-            assert_eq!(stopped.restart_and_read().await.0, kept, "{damaged:?}: {report}");
-        }
+    let batches = Vec::from_iter(0..INTERLEAVED.split(' ').count());
+    for (lost, damaged) in tier::pairs(&batches, &ranges) {
+        stopped.use_disk(intact.copy());
+        let path = stopped.segment("t-0", lost as i64 / 2 * 2);
+        let mut bytes = stopped.disk.read(&path).unwrap().unwrap();
+        let position = scan(&bytes).nth(lost % 2).unwrap().0;
+        damaged.iter().for_each(|at| bytes[position + at] ^= 1);
+        overwrite(&stopped, &path, &bytes);
+        let report = stopped.repair(&["--drop-damaged", "--execute"]);
+        let kept = Vec::from_iter(committed.iter().copied().filter(|at| *at != lost as i64));
+        assert_eq!(stopped.restart_and_read().await.0, kept, "{damaged:?}: {report}");
     }
 }
 

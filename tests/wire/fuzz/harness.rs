@@ -7,6 +7,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::mutate::{Random, mutated};
 use crate::support::allocator::peak_of;
+use crate::support::tier;
 
 const CASES_VARIABLE: &str = "HIGHWATER_FUZZ_CASES";
 const SEED_VARIABLE: &str = "HIGHWATER_FUZZ_SEED";
@@ -37,7 +38,7 @@ pub struct Allowance(pub usize);
 
 pub fn fuzz(target: &Target) {
     assert!(!target.seeds.is_empty(), "{} has seeds", target.name);
-    let cases = setting(CASES_VARIABLE, CASES_DEFAULT);
+    let cases = setting(CASES_VARIABLE, tier::short_or_long(CASES_DEFAULT / 5, CASES_DEFAULT));
     let seed = setting(SEED_VARIABLE, SEED_DEFAULT);
     println!("{}: {SEED_VARIABLE}={seed} {CASES_VARIABLE}={cases}", target.name);
     for original in &target.seeds {

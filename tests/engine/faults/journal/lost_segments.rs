@@ -9,6 +9,7 @@ use highwater_types::Timestamp;
 
 use super::tools::{command, set_boot_mark};
 use crate::support::broker::{BrokerRun, Node, now};
+use crate::support::tier;
 
 const VALUES: [&str; 4] = ["a", "b", "c", "d"];
 const REPAIR: [&str; 3] = ["repair", "--drop-damaged", "--execute"];
@@ -75,27 +76,26 @@ async fn assert_repaired_without(node: &Node, lost: i64, case: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_lost_segment_keeps_its_partition_offline_until_a_repair() {
-    for policy in ["delete", "compact"] {
-        for (lost, is_killed) in [0, 1, 3].into_iter().flat_map(|at| [(at, false), (at, true)]) {
-            let case = format!("{policy}, segment {lost}, killed: {is_killed}");
-            let node = without_cleaner();
-            let run = filled(&node, policy).await;
-            if is_killed {
-                run.crash().await;
-                set_boot_mark(&node);
-            } else {
-                run.stop().await;
-            }
-            remove_with_indexes(&segment(&node, lost));
-            let scratch = tempfile::tempdir().unwrap();
-            let archive = scratch.path().join("archive");
-            let backup = ["backup", archive.to_str().unwrap(), "--strict", "--data-dir"];
-            assert!(command(&node, &backup).await.is_err(), "{case}");
-            // The first startup must not destroy the evidence.
-            assert_offline(&node, &case).await;
-            assert_offline(&node, &case).await;
-            assert_repaired_without(&node, lost, &case).await;
+    let losses = [(0, false), (0, true), (1, true), (1, false), (3, false), (3, true)];
+    for (policy, (lost, is_killed)) in tier::pairs(&["delete", "compact"], &losses) {
+        let case = format!("{policy}, segment {lost}, killed: {is_killed}");
+        let node = without_cleaner();
+        let run = filled(&node, policy).await;
+        if is_killed {
+            run.crash().await;
+            set_boot_mark(&node);
+        } else {
+            run.stop().await;
         }
+        remove_with_indexes(&segment(&node, lost));
+        let scratch = tempfile::tempdir().unwrap();
+        let archive = scratch.path().join("archive");
+        let backup = ["backup", archive.to_str().unwrap(), "--strict", "--data-dir"];
+        assert!(command(&node, &backup).await.is_err(), "{case}");
+        // The first startup must not destroy the evidence.
+        assert_offline(&node, &case).await;
+        assert_offline(&node, &case).await;
+        assert_repaired_without(&node, lost, &case).await;
     }
 }
 
