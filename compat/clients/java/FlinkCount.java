@@ -98,6 +98,7 @@ public class FlinkCount {
 
     /** Chained to the sink, so it shares the sink's thread and fails with it. */
     static class Count extends RichMapFunction<String, String> implements CheckpointedFunction, CheckpointListener {
+        private static final long serialVersionUID = 1L;
         private transient ValueState<Long> count;
         private transient boolean hasNewResults;
         /** The checkpoint whose transaction has results and is not committed yet, or null. */
@@ -144,6 +145,7 @@ public class FlinkCount {
 
     /** Runs in the source's tasks, and tells the other tasks of this JVM when a checkpoint is complete. */
     static class CompletedCheckpoints implements MapFunction<String, String>, CheckpointListener {
+        private static final long serialVersionUID = 1L;
         private static final Map<Long, CompletableFuture<Void>> COMPLETIONS = new ConcurrentHashMap<>();
 
         static CompletableFuture<Void> completion(long checkpoint) {

@@ -73,5 +73,7 @@ public class SpringListener {
         return error != null && (error instanceof Rejected || isRejection(error.getCause()));
     }
 
-    static class Rejected extends RuntimeException {}
+    static class Rejected extends RuntimeException {
+        private static final long serialVersionUID = 1L;
+    }
 }
