@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_broker_partitions::partition::Partition;
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_log::tiering::LogOwner;
 use highwater_log::{BatchQuery, Isolation, ReadLimit};
 use highwater_types::{BrokerId, Offset, PartitionIndex};

@@ -22,6 +22,7 @@ pub mod machine;
 pub mod offset_reset;
 mod packed;
 pub mod pattern;
+mod request;
 pub mod runtime;
 pub mod share_state;
 #[cfg(test)]
@@ -33,8 +34,9 @@ mod topic_counts;
 pub mod transactions;
 
 pub use footprint::Footprint;
-pub use groups::{records, shard as group_shard, share, streams};
+pub use groups::{records, share, streams};
 pub use ids::{GroupId, InstanceId, MemberId, TransactionalId};
+pub use request::Request;
 
 /// Begins the ids of the groups in which redrives of dead letters commit their positions.
 pub const REDRIVE_GROUP_PREFIX: &str = "__redrive.";

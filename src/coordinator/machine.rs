@@ -30,9 +30,8 @@ pub trait Machine: Debug + Send + Sized + 'static {
     type Hard: Debug + Default + Send + 'static;
     /// Identifies a timer. Setting a timer that is already set reschedules it.
     type Timer: Clone + Debug + Eq + Hash + Send + 'static;
-    /// An effect: work delegated to the broker, whose result returns as a command. The name
-    /// `Errand`, like the fields `errand` and `errands`, is part of the released API.
-    type Errand: Debug + Send + 'static;
+    /// An effect: work delegated to the broker, whose result returns as a command.
+    type Effect: Debug + Send + 'static;
 
     /// Executes a command. It must respond to `token`, in this turn or a later one.
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: Self::Command, token: Token);
@@ -214,12 +213,12 @@ pub struct Effects<M: Machine> {
     /// Responses to send once the writes are durable.
     pub replies: Vec<(Token, M::Reply)>,
     /// Effects to emit, in order, once the writes are durable.
-    pub errands: Vec<M::Errand>,
+    pub emitted: Vec<M::Effect>,
 }
 
 impl<M: Machine> Default for Effects<M> {
     fn default() -> Self {
-        Self { writes: Vec::new(), replies: Vec::new(), errands: Vec::new() }
+        Self { writes: Vec::new(), replies: Vec::new(), emitted: Vec::new() }
     }
 }
 
@@ -259,61 +258,6 @@ impl<'a, M: Machine> Turn<'a, M> {
         admit_growth: &'a dyn Fn(Growth) -> bool,
     ) -> Self {
         Self { limits, admit_growth, ..self }
-    }
-
-    /// A turn for a state machine `N` that is part of this one. The caller must pass on its output,
-    /// the writes with [`Self::extend_writes`].
-    pub(super) fn nested<'b, N: Machine>(
-        &'b mut self,
-        hard: impl FnOnce(&mut M::Hard) -> &mut N::Hard,
-        effects: &'b mut Effects<N>,
-        timers: &'b mut Timers<N::Timer>,
-    ) -> Turn<'b, N> {
-        let Self { now, image, ids, limits, admit_growth, .. } = *self;
-        Turn { now, image, ids, limits, admit_growth, hard: hard(self.hard), effects, timers }
-    }
-
-    /// Runs `step` as a turn of a machine that differs from this one only in its commands.
-    pub(super) fn delegate<N, T>(&mut self, step: impl FnOnce(&mut Turn<'_, N>) -> T) -> T
-    where
-        N: Machine<
-                Reply = M::Reply,
-                Record = M::Record,
-                Hard = M::Hard,
-                Timer = M::Timer,
-                Errand = M::Errand,
-            >,
-    {
-        let Effects { writes, replies, errands } = std::mem::take(self.effects);
-        let mut effects = Effects { writes, replies, errands };
-        let Self { now, image, ids, limits, admit_growth, .. } = *self;
-        let result = step(&mut Turn {
-            now,
-            image,
-            ids,
-            limits,
-            admit_growth,
-            hard: &mut *self.hard,
-            effects: &mut effects,
-            timers: &mut *self.timers,
-        });
-        let Effects { writes, replies, errands } = effects;
-        *self.effects = Effects { writes, replies, errands };
-        result
-    }
-
-    /// Queues the writes of a nested turn, which has applied them.
-    pub(super) fn extend_writes<R>(&mut self, writes: Vec<Write<R>>, wrap: fn(R) -> M::Record) {
-        self.effects.writes.extend(writes.into_iter().map(|write| match write {
-            Write::Record(record) => Write::Record(wrap(record)),
-            Write::Pending(producer, record) => Write::Pending(producer, wrap(record)),
-            Write::Marker(marker) => Write::Marker(marker),
-        }));
-    }
-
-    /// Sets or reschedules a timer to expire at a time of the monotonic clock.
-    pub(super) fn set_timer_at(&mut self, timer: M::Timer, due: Duration) {
-        self.timers.set(timer, due);
     }
 
     /// True if the state may grow, for growth that [`Machine::grows`] cannot predict from the
@@ -374,8 +318,8 @@ impl<'a, M: Machine> Turn<'a, M> {
     }
 
     /// Emits an effect once everything written so far is durable.
-    pub fn emit(&mut self, effect: M::Errand) {
-        self.effects.errands.push(effect);
+    pub fn emit(&mut self, effect: M::Effect) {
+        self.effects.emitted.push(effect);
     }
 
     /// Responds to a caller. Must be called once per token.

@@ -42,7 +42,7 @@ pub(super) struct TestShard<M: Machine, L, E> {
     next_id: Cell<u128>,
 }
 
-impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
+impl<M: Machine, L: Log<M> + Default, E: From<M::Effect>> TestShard<M, L, E> {
     /// Creates a shard with an empty log.
     pub(super) fn with_machine(machine: M, image: Image) -> Self {
         let wall = Timestamp::new(1_700_000_000_000);
@@ -129,7 +129,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         let mut turn = turn.with_limits(&|| super::machine::SizeLimits::DEFAULT, &admit_growth);
         let outcome = step(&mut self.machine, &mut turn);
         effects.writes.iter().for_each(|write| self.log.append(write));
-        self.effects_emitted.extend(effects.errands.into_iter().map(E::from));
+        self.effects_emitted.extend(effects.emitted.into_iter().map(E::from));
         for (token, reply) in effects.replies {
             let known = self.responses.insert(token, reply);
             assert!(known.is_none(), "responded twice: {token:?}");

@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupSettings, Groups};
+use highwater_config::streams::StreamsSettings;
+use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupShard};
 use highwater_coordinator::machine::{Effects, Machine, Now, Timers, Token, Turn, TurnParts};
+use highwater_coordinator::share::{MembershipSettings, ShareGroups, ShareSettingsSource};
+use highwater_coordinator::streams::{StreamsGroups, StreamsSettingsSource};
 use highwater_coordinator::transactions::{
-    InitProducer, ProducerIdSource, TransactionCommand, TransactionSettings, Transactions,
+    InitProducer, ProducerIdSource, TransactionCommand, TransactionSettings, TransactionShard,
 };
 use highwater_metadata::Image;
 use highwater_types::{ProducerId, Timestamp, Uuid};
@@ -23,7 +26,7 @@ use crate::support::group_requests::{call, commit_request, join_request, offsets
 const TOLERANCE_PERCENT: usize = 30;
 
 /// A shard without a log.
-struct Shard<M: Machine = Groups> {
+struct Shard<M: Machine = GroupShard> {
     machine: M,
     hard: M::Hard,
     timers: Timers<M::Timer>,
@@ -32,9 +35,27 @@ struct Shard<M: Machine = Groups> {
     next: u64,
 }
 
+/// These tests create no share or streams group.
+#[derive(Debug)]
+struct NoSettings;
+
+impl ShareSettingsSource for NoSettings {
+    fn resolve(&self, _: &Image, group: &str) -> MembershipSettings {
+        panic!("{group} is not a share group")
+    }
+}
+
+impl StreamsSettingsSource for NoSettings {
+    fn resolve(&self, _: &Image, group: &str) -> StreamsSettings {
+        panic!("{group} is not a streams group")
+    }
+}
+
 impl Shard {
     fn new() -> Self {
-        Self::of(Groups::new(Arc::new(GroupSettings::default()), Arc::default()))
+        let share = ShareGroups::new(Arc::new(NoSettings));
+        let streams = StreamsGroups::new(Arc::new(NoSettings), Arc::default());
+        Self::of(GroupShard::new(Arc::default(), Arc::default(), share, streams))
     }
 }
 
@@ -242,11 +263,18 @@ fn used_once_groups_and_transactional_ids_fit_into_the_default_budget() {
         transactional_id_expiration_ms: 604_800_000,
         remove_expired_transaction_cleanup_interval_ms: 3_600_000,
     };
-    let machine = Transactions::new(Arc::new(settings), Arc::new(LargeProducerIds), Arc::default());
+    let machine =
+        TransactionShard::new(Arc::new(settings), Arc::new(LargeProducerIds), Arc::default());
     let id_bytes = compare_in(Shard::of(machine), "used-once transactional ids", |shard| {
         for number in 0..COUNT {
             let id = unique_name(number).as_str().into();
-            let init = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
+            let init = InitProducer {
+                id,
+                timeout_ms: 60_000,
+                current: None,
+                version: 4,
+                two_phase: Default::default(),
+            };
             shard.execute(TransactionCommand::InitProducer(init));
         }
     });

@@ -18,7 +18,7 @@ pub fn text(text: &str) -> StrBytes {
 /// Wraps a request with the identity of a client.
 pub fn call<R>(version: i16, request: R) -> Call<R> {
     let client = Client { id: Arc::from("client-1"), host: Arc::from("/127.0.0.1") };
-    Call { version, client, request }
+    Call::new(version, client, request)
 }
 
 /// An initial JoinGroup request with metadata of the given size.

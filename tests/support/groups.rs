@@ -1,6 +1,5 @@
 //! Calls the group coordinator of a broker without network listeners.
 
-use bytes::Bytes;
 use highwater_broker::{BoxFuture, CoordinatorError, Reach};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use kafka_protocol::messages::offset_fetch_request::{
@@ -16,7 +15,7 @@ impl BrokerRun {
         group: &str,
         command: GroupCommand,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        self.broker.coordinators.group_call(Reach::Local, group, command, Bytes::new())
+        self.broker.coordinators.group_call(Reach::Local, group, command)
     }
 
     /// Returns the committed offset and error code of the first two partitions of a topic.

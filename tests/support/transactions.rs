@@ -53,7 +53,13 @@ impl Producer {
     ) -> Self {
         life.broker.coordinators.ensure_producer_ids().finish().await.unwrap();
         let id = TransactionalId::new(id);
-        let request = InitProducer { id: id.clone(), timeout_ms, current: None, version: 5 };
+        let request = InitProducer {
+            id: id.clone(),
+            timeout_ms,
+            current: None,
+            version: 5,
+            two_phase: Default::default(),
+        };
         let reply = call_coordinator(life, &id, TransactionCommand::InitProducer(request)).await;
         let TransactionReply::InitProducer(me) = reply else { panic!("{reply:?}") };
         Self { id, identity: me.unwrap(), version, sequence: 0 }

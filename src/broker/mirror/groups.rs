@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
-use highwater_coordinator::group_shard::{CopiedOffset, MirrorCommand};
+use highwater_coordinator::groups::{CopiedOffset, MirrorCommand};
 use highwater_coordinator::share::ShareGroupError;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_metadata::Topic;

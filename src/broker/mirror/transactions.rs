@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_coordinator::TransactionalId;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
-use highwater_coordinator::group_shard::MirrorCommand;
+use highwater_coordinator::groups::MirrorCommand;
 use highwater_coordinator::transactions::End;
 use highwater_types::{
     ProducerId, TopicName, TopicPartition, TransactionResult, TransactionVersion,

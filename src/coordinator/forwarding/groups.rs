@@ -7,11 +7,9 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::{Decoder, Encoder, Forwarded, share_groups};
-use crate::groups::shard::{GroupShard, ShardCommand, ShardReply};
-use crate::groups::share::{ShareAdministration, ShareGroupCommand};
-use crate::groups::streams::messages::DescribedGroup;
+use crate::groups::share::ShareGroupCommand;
 use crate::groups::streams::{StreamsCommand, StreamsReply};
-use crate::groups::{Call, GroupCommand, GroupReply};
+use crate::groups::{Call, GroupCommand, GroupReply, GroupShard};
 
 const HEARTBEAT: i8 = 0;
 const COMMIT_OFFSETS: i8 = 1;
@@ -40,73 +38,56 @@ wire_structs! {
 }
 
 impl Forwarded for GroupShard {
-    fn encode_command(command: &ShardCommand) -> Option<Bytes> {
+    fn encode_command(command: &GroupCommand) -> Option<Bytes> {
         let encoder = match command {
-            ShardCommand::Groups { command, caller } => encode_command(command)?.put(caller),
-            ShardCommand::Share(command) => share_groups::encode_command(command)?,
-            ShardCommand::Streams(StreamsCommand::Describe(group)) => {
+            GroupCommand::Share(command) => share_groups::encode_command(command)?,
+            GroupCommand::Streams(StreamsCommand::Describe(group)) => {
                 Encoder::new(DESCRIBE_STREAMS).text(group.as_str())
             }
-            ShardCommand::Streams(StreamsCommand::Heartbeat(_))
-            | ShardCommand::RewindOffsets(_)
-            | ShardCommand::Mirror(_) => return None,
+            // Each of the others ends with a caller.
+            GroupCommand::ConsumerHeartbeat(call) => encode_command(command)?.put(&call.caller),
+            _ => encode_command(command)?.put(&Bytes::new()),
         };
         Some(encoder.finish())
     }
 
-    fn decode_command(bytes: &[u8]) -> Option<ShardCommand> {
+    fn decode_command(bytes: &[u8]) -> Option<GroupCommand> {
         let mut fields = Decoder::new(bytes);
-        Some(match fields.get()? {
-            DESCRIBE_STREAMS => ShardCommand::Streams(StreamsCommand::Describe(fields.text()?)),
-            kind if share_groups::KINDS.contains(&kind) => {
-                ShardCommand::Share(share_groups::decode_command(kind, &mut fields)?)
-            }
-            kind => ShardCommand::Groups {
-                command: decode_command(kind, &mut fields)?,
-                caller: fields.get()?,
-            },
-        })
-    }
-
-    fn encode_reply(reply: &ShardReply) -> Option<Bytes> {
-        let encoder = match reply {
-            ShardReply::Groups(reply) => encode_reply(reply)?,
-            ShardReply::Share(reply) => share_groups::encode_reply(reply)?,
-            ShardReply::Streams(reply) => {
-                let StreamsReply::Describe(group) = &**reply else { return None };
-                Encoder::new(DESCRIBE_STREAMS).put_in(group, DESCRIBE_STREAMS_VERSION)
-            }
-            ShardReply::RewindOffsets | ShardReply::Mirror(_) => return None,
-        };
-        Some(encoder.finish())
-    }
-
-    fn decode_reply(bytes: &[u8]) -> Option<ShardReply> {
-        let mut fields = Decoder::new(bytes);
-        Some(match fields.get()? {
+        match fields.get()? {
             DESCRIBE_STREAMS => {
-                let group: DescribedGroup = fields.get_in(DESCRIBE_STREAMS_VERSION)?;
-                ShardReply::Streams(Box::new(StreamsReply::Describe(group)))
+                Some(GroupCommand::Streams(StreamsCommand::Describe(fields.text()?)))
             }
             kind if share_groups::KINDS.contains(&kind) => {
-                ShardReply::Share(share_groups::decode_reply(kind, &mut fields)?)
+                share_groups::decode_command(kind, &mut fields).map(GroupCommand::Share)
             }
-            kind => ShardReply::Groups(decode_reply(kind, &mut fields)?),
-        })
+            kind => {
+                let mut command = decode_command(kind, &mut fields)?;
+                let caller = fields.get()?;
+                if let Some(field) = command.caller_mut() {
+                    *field = caller;
+                }
+                Some(command)
+            }
+        }
     }
 
-    fn is_repeatable(command: &ShardCommand) -> bool {
-        use ShareAdministration::{DeleteGroup, DeleteOffsets};
+    fn encode_reply(reply: &GroupReply) -> Option<Bytes> {
+        encode_reply(reply).map(Encoder::finish)
+    }
+
+    fn decode_reply(bytes: &[u8]) -> Option<GroupReply> {
+        let mut fields = Decoder::new(bytes);
+        decode_reply(fields.get()?, &mut fields)
+    }
+
+    fn is_repeatable(command: &GroupCommand) -> bool {
         match command {
             // A member that may have missed a response must report all its partitions.
-            ShardCommand::Groups { command: GroupCommand::ConsumerHeartbeat(call), .. } => {
+            GroupCommand::ConsumerHeartbeat(call) => {
                 call.request.topic_partitions.is_some() || call.request.member_epoch < 0
             }
-            ShardCommand::Groups { command: GroupCommand::DeleteGroup(_), .. }
-            | ShardCommand::Share(ShareGroupCommand::Administer(
-                _,
-                DeleteGroup | DeleteOffsets(_),
-            )) => false,
+            GroupCommand::DeleteGroup(_)
+            | GroupCommand::Share(ShareGroupCommand::DeleteOffsets { .. }) => false,
             _ => true,
         }
     }
@@ -201,6 +182,11 @@ fn encode_reply(reply: &GroupReply) -> Option<Encoder> {
         GroupReply::DescribeConsumer(group) => {
             Encoder::new(DESCRIBE_CONSUMER).message(group, DESCRIBE_CONSUMER_VERSION)
         }
+        GroupReply::Share(reply) => share_groups::encode_reply(reply),
+        GroupReply::Streams(reply) => {
+            let StreamsReply::Describe(group) = &**reply else { return None };
+            Some(Encoder::new(DESCRIBE_STREAMS).put_in(group, DESCRIBE_STREAMS_VERSION))
+        }
         _ => None,
     }
 }
@@ -221,7 +207,11 @@ fn decode_reply(kind: i8, fields: &mut Decoder<'_>) -> Option<GroupReply> {
         DESCRIBE_CONSUMER => {
             fields.message(DESCRIBE_CONSUMER_VERSION).map(GroupReply::DescribeConsumer)
         }
-        _ => None,
+        DESCRIBE_STREAMS => {
+            let group = fields.get_in(DESCRIBE_STREAMS_VERSION)?;
+            Some(GroupReply::Streams(Box::new(StreamsReply::Describe(group))))
+        }
+        _ => share_groups::decode_reply(kind, fields).map(GroupReply::Share),
     }
 }
 

@@ -5,8 +5,8 @@ use highwater_types::wire::{StructWriter, Wire, wire_structs};
 use highwater_types::{Offset, PartitionIndex};
 
 use super::{Decoder, Encoder};
+use crate::groups::GroupShard;
 use crate::groups::GroupSummary;
-use crate::groups::shard::GroupShard;
 use crate::machine::Machine;
 use crate::runtime::ShardView;
 use crate::transactions::{
@@ -81,7 +81,7 @@ impl Listing for ListGroups {
 
 impl ListGroups {
     fn row(&self, group: GroupSummary<'_>, shard: &ShardView<'_, GroupShard>) -> ListedGroup {
-        let all = self.has_offsets.then(|| shard.hard.groups.offsets.of_group(group.id));
+        let all = self.has_offsets.then(|| shard.hard.offsets.of_group(group.id));
         let is_selected = |name: &str| self.topic.as_ref().is_none_or(|topic| topic == name);
         let selected = all.into_iter().flatten().filter(|at| is_selected(at.topic.as_str()));
         let offsets = selected.map(|at| CommittedOffset {

@@ -71,7 +71,7 @@ impl Encoder {
     }
 
     fn call(self, call: &Call<impl Encodable>, version: i16) -> Option<Self> {
-        let Call { version: own_version, client, request } = call;
+        let Call { version: own_version, client, request, .. } = call;
         self.put(own_version).text(&client.id).text(&client.host).message(request, version)
     }
 
@@ -104,10 +104,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn call<T: Decodable>(&mut self, version: i16) -> Option<Call<T>> {
-        Some(Call {
-            version: self.get()?,
-            client: Client { id: self.text()?, host: self.text()? },
-            request: self.message(version)?,
-        })
+        let own_version = self.get()?;
+        let client = Client { id: self.text()?, host: self.text()? };
+        Some(Call::new(own_version, client, self.message(version)?))
     }
 }

@@ -7,9 +7,7 @@ use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use super::{Decoder, Encoder};
 use crate::GroupId;
-use crate::groups::share::{
-    ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
-};
+use crate::groups::share::{ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition};
 
 pub(super) const KINDS: Range<i8> = 10..20;
 const HEARTBEAT: i8 = 10;
@@ -49,15 +47,12 @@ pub(super) fn encode_command(command: &ShareGroupCommand) -> Option<Encoder> {
         ShareGroupCommand::Heartbeat(call) => Encoder::new(HEARTBEAT).call(call, API_VERSION)?,
         ShareGroupCommand::Describe(_) => of_group(DESCRIBE),
         ShareGroupCommand::ListPartitions(_) => of_group(LIST_PARTITIONS),
-        ShareGroupCommand::Administer(_, ShareAdministration::ResetOffsets(offsets)) => {
+        ShareGroupCommand::ResetOffsets { offsets, .. } => {
             let positions = offsets.iter().map(|(at, offset)| Position::new(*at, *offset));
             of_group(RESET_OFFSETS).put(&Vec::from_iter(positions))
         }
-        ShareGroupCommand::Administer(_, ShareAdministration::DeleteOffsets(topics)) => {
-            of_group(DELETE_OFFSETS).put(topics)
-        }
-        ShareGroupCommand::Administer(_, ShareAdministration::DeleteGroup)
-        | ShareGroupCommand::StateChanged { .. } => return None,
+        ShareGroupCommand::DeleteOffsets { topics, .. } => of_group(DELETE_OFFSETS).put(topics),
+        ShareGroupCommand::StateChanged { .. } => return None,
     })
 }
 
@@ -70,15 +65,11 @@ pub(super) fn decode_command(kind: i8, fields: &mut Decoder<'_>) -> Option<Share
             let group = fields.text()?;
             let positions: Vec<Position> = fields.get()?;
             let offsets = positions.iter().map(|position| (position.at(), position.offset()));
-            ShareGroupCommand::Administer(
-                group,
-                ShareAdministration::ResetOffsets(offsets.collect()),
-            )
+            ShareGroupCommand::ResetOffsets { group, offsets: offsets.collect() }
         }
-        DELETE_OFFSETS => ShareGroupCommand::Administer(
-            fields.text()?,
-            ShareAdministration::DeleteOffsets(fields.get()?),
-        ),
+        DELETE_OFFSETS => {
+            ShareGroupCommand::DeleteOffsets { group: fields.text()?, topics: fields.get()? }
+        }
         _ => return None,
     })
 }
@@ -89,18 +80,18 @@ pub(super) fn encode_reply(reply: &ShareGroupReply) -> Option<Encoder> {
             Encoder::new(HEARTBEAT).message(response, API_VERSION)?
         }
         ShareGroupReply::Describe(group) => Encoder::new(DESCRIBE).message(group, API_VERSION)?,
-        ShareGroupReply::Partitions(partitions) => {
+        ShareGroupReply::ListPartitions(partitions) => {
             let positions = partitions.iter().map(|at| Position::new(*at, None));
             Encoder::new(LIST_PARTITIONS).put(&Vec::from_iter(positions))
         }
-        ShareGroupReply::OffsetsReset(result) => {
+        ShareGroupReply::ResetOffsets(result) => {
             Encoder::new(RESET_OFFSETS).put(&Outcome::of(result))
         }
-        ShareGroupReply::OffsetsDeleted(result) => {
+        ShareGroupReply::DeleteOffsets(result) => {
             let topics = result.clone().unwrap_or_default();
             Encoder::new(DELETE_OFFSETS).put(&Outcome::of(result)).put(&topics)
         }
-        ShareGroupReply::GroupDeleted(_) | ShareGroupReply::Accepted => return None,
+        ShareGroupReply::StateChanged => return None,
     })
 }
 
@@ -110,13 +101,13 @@ pub(super) fn decode_reply(kind: i8, fields: &mut Decoder<'_>) -> Option<ShareGr
         DESCRIBE => ShareGroupReply::Describe(fields.message(API_VERSION)?),
         LIST_PARTITIONS => {
             let positions: Vec<Position> = fields.get()?;
-            ShareGroupReply::Partitions(positions.iter().map(Position::at).collect())
+            ShareGroupReply::ListPartitions(positions.iter().map(Position::at).collect())
         }
-        RESET_OFFSETS => ShareGroupReply::OffsetsReset(fields.get::<Outcome>()?.into_result()),
+        RESET_OFFSETS => ShareGroupReply::ResetOffsets(fields.get::<Outcome>()?.into_result()),
         DELETE_OFFSETS => {
             let result = fields.get::<Outcome>()?.into_result();
             let topics = fields.get()?;
-            ShareGroupReply::OffsetsDeleted(result.map(|()| topics))
+            ShareGroupReply::DeleteOffsets(result.map(|()| topics))
         }
         _ => return None,
     })

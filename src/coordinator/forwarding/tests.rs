@@ -7,15 +7,14 @@ use highwater_types::{
 
 use super::*;
 use crate::groups::plain_member::{self, KnownPartition, Report, Sender};
-use crate::groups::shard::{GroupShard, ShardCommand, ShardReply};
 use crate::groups::share::{
-    ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
+    self, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
 };
 use crate::groups::streams::StreamsCommand;
-use crate::groups::{GroupCommand, admin_requests};
+use crate::groups::{GroupCommand, GroupReply, GroupShard, admin_requests};
 use crate::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
-    TransactionReply, TransactionRequest, TransactionShard, TransactionState, TwoPhase,
+    TransactionReply, TransactionShard, TransactionState, TwoPhase,
 };
 
 const TOPIC_ID: TopicId = TopicId::from_bytes([7; 16]);
@@ -46,25 +45,30 @@ fn partitions() -> Vec<TopicPartition> {
     vec![TopicPartition { topic: TopicName::new("t").unwrap(), partition: INDEX }]
 }
 
-fn transaction_requests() -> Vec<TransactionRequest> {
+fn transaction_requests() -> Vec<TransactionCommand> {
     let id = || "id".into();
-    let init = |current| InitProducer { id: id(), timeout_ms: 9, current, version: 4 };
+    let init = |current, two_phase| InitProducer {
+        id: id(),
+        timeout_ms: 9,
+        current,
+        version: 4,
+        two_phase,
+    };
     let end = |outcome, version| End { id: id(), producer: PRODUCER, outcome, version };
     let add =
         |version| Partitions { id: id(), producer: PRODUCER, partitions: partitions(), version };
-    let commands = [
-        TransactionCommand::InitProducer(init(Some(PRODUCER))),
+    vec![
+        TransactionCommand::InitProducer(init(Some(PRODUCER), TwoPhase::default())),
         TransactionCommand::AddPartitions(add(TransactionVersion::V1)),
         TransactionCommand::AddPartitions(add(TransactionVersion::V2)),
         TransactionCommand::End(end(TransactionResult::Commit, TransactionVersion::V1)),
         TransactionCommand::End(end(TransactionResult::Abort, TransactionVersion::V2)),
         TransactionCommand::Describe(id()),
-    ];
-    let two_phase = TransactionRequest {
-        command: TransactionCommand::InitProducer(init(None)),
-        two_phase: TwoPhase { is_enabled: true, keeps_prepared: false },
-    };
-    commands.into_iter().map(Into::into).chain([two_phase]).collect()
+        TransactionCommand::InitProducer(init(
+            None,
+            TwoPhase { is_enabled: true, keeps_prepared: false },
+        )),
+    ]
 }
 
 fn transaction_replies() -> [TransactionReply; 6] {
@@ -91,34 +95,31 @@ fn the_commands_of_the_gateway_for_groups_arrive_unchanged() {
     let known = KnownPartition { topic: "t", topic_id: TOPIC_ID, index: INDEX };
     let topics = ["t".to_owned()];
     let report = Report { topics: &topics, pattern: "t.*", owned: &[(TOPIC_ID, INDEX)].into() };
-    let groups = [
-        sender().heartbeat(Some(report)),
-        sender().heartbeat(None),
-        sender().commit(&[(known, Offset::new(6), LeaderEpoch::new(2), "note")]),
-        plain_member::fetch_offsets("g", &[known], true),
-        admin_requests::fetch_offsets("g").command,
-        admin_requests::delete_offsets("g", "t", 2).command,
-        admin_requests::delete_group("g").command,
-        admin_requests::describe_classic("g").command,
-        admin_requests::describe_consumer("g").command,
+    let mut groups: [GroupCommand; _] = [
+        sender().heartbeat(Some(report)).into(),
+        sender().heartbeat(None).into(),
+        sender().commit(&[(known, Offset::new(6), LeaderEpoch::new(2), "note")]).into(),
+        plain_member::fetch_offsets("g", &[known], true).into(),
+        admin_requests::fetch_offsets("g").request.into(),
+        admin_requests::delete_offsets("g", "t", 2).request.into(),
+        admin_requests::delete_group("g").request.into(),
+        admin_requests::describe_classic("g").request.into(),
+        admin_requests::describe_consumer("g").request.into(),
     ];
-    let groups = groups.map(|command| ShardCommand::Groups { command, caller: "caller".into() });
+    *groups[0].caller_mut().unwrap() = "caller".into();
     let offsets = vec![(SHARED, Some(Offset::ZERO)), (SHARED, None)];
     let share = [
-        ShareGroupCommand::heartbeat(client(), "g", "m", 0, Some(&topics)),
+        share::requests::Heartbeat::new(client(), "g", "m", 0, Some(&topics)).into(),
         ShareGroupCommand::Describe("g".into()),
         ShareGroupCommand::ListPartitions("g".into()),
-        ShareGroupCommand::Administer("g".into(), ShareAdministration::ResetOffsets(offsets)),
-        ShareGroupCommand::Administer(
-            "g".into(),
-            ShareAdministration::DeleteOffsets(vec![TOPIC_ID]),
-        ),
+        ShareGroupCommand::ResetOffsets { group: "g".into(), offsets },
+        ShareGroupCommand::DeleteOffsets { group: "g".into(), topics: vec![TOPIC_ID] },
     ];
-    let streams = ShardCommand::Streams(StreamsCommand::Describe("g".into()));
-    for command in groups.into_iter().chain(share.map(ShardCommand::Share)).chain([streams]) {
+    let streams = GroupCommand::Streams(StreamsCommand::Describe("g".into()));
+    for command in groups.into_iter().chain(share.map(GroupCommand::Share)).chain([streams]) {
         assert_survives(&command, GroupShard::encode_command, GroupShard::decode_command);
     }
-    assert_eq!(GroupShard::encode_command(&GroupCommand::Overview.into()), None);
+    assert_eq!(GroupShard::encode_command(&GroupCommand::Overview), None);
 }
 
 #[test]
@@ -131,12 +132,12 @@ fn the_results_for_the_administrator_of_a_share_group_arrive_unchanged() {
         ShareGroupError::DeadLettersWaiting,
     ];
     let successes = [
-        ShareGroupReply::Partitions(vec![SHARED]),
-        ShareGroupReply::OffsetsReset(Ok(())),
-        ShareGroupReply::OffsetsDeleted(Ok(vec![TOPIC_ID])),
+        ShareGroupReply::ListPartitions(vec![SHARED]),
+        ShareGroupReply::ResetOffsets(Ok(())),
+        ShareGroupReply::DeleteOffsets(Ok(vec![TOPIC_ID])),
     ];
-    let failures = errors.map(|error| ShareGroupReply::OffsetsDeleted(Err(error)));
-    for reply in successes.into_iter().chain(failures).map(ShardReply::Share) {
+    let failures = errors.map(|error| ShareGroupReply::DeleteOffsets(Err(error)));
+    for reply in successes.into_iter().chain(failures).map(GroupReply::Share) {
         assert_survives(&reply, GroupShard::encode_reply, GroupShard::decode_reply);
     }
 }

@@ -11,7 +11,7 @@ use highwater_types::{
 use super::{Decoder, Encoder, Forwarded};
 use crate::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
-    TransactionReply, TransactionRequest, TransactionShard, TransactionState, TwoPhase,
+    TransactionReply, TransactionShard, TransactionState, TwoPhase,
 };
 
 const INIT_PRODUCER: i8 = 0;
@@ -27,8 +27,8 @@ wire_structs! {
 }
 
 impl Forwarded for TransactionShard {
-    fn encode_command(request: &TransactionRequest) -> Option<Bytes> {
-        let encoder = match &request.command {
+    fn encode_command(command: &TransactionCommand) -> Option<Bytes> {
+        let encoder = match command {
             TransactionCommand::InitProducer(init) => Encoder::new(INIT_PRODUCER)
                 .text(init.id.as_str())
                 .put(&init.timeout_ms)
@@ -47,19 +47,24 @@ impl Forwarded for TransactionShard {
             TransactionCommand::Describe(id) => Encoder::new(DESCRIBE).text(id.as_str()),
             _ => return None,
         };
-        let TwoPhase { is_enabled, keeps_prepared } = &request.two_phase;
-        Some(encoder.put(is_enabled).put(keeps_prepared).finish())
+        // Every command ends with these options.
+        let two_phase = match command {
+            TransactionCommand::InitProducer(init) => init.two_phase,
+            _ => TwoPhase::default(),
+        };
+        Some(encoder.put(&two_phase.is_enabled).put(&two_phase.keeps_prepared).finish())
     }
 
-    fn decode_command(bytes: &[u8]) -> Option<TransactionRequest> {
+    fn decode_command(bytes: &[u8]) -> Option<TransactionCommand> {
         use TransactionResult::{Abort, Commit};
         let mut fields = Decoder::new(bytes);
-        let command = match fields.get()? {
+        let mut command = match fields.get()? {
             INIT_PRODUCER => TransactionCommand::InitProducer(InitProducer {
                 id: fields.text()?,
                 timeout_ms: fields.get()?,
                 current: Some(fields.producer()?).filter(|id| *id != ProducerIdAndEpoch::NONE),
                 version: fields.get()?,
+                two_phase: TwoPhase::default(),
             }),
             ADD_PARTITIONS => TransactionCommand::AddPartitions(Partitions {
                 id: fields.text()?,
@@ -77,7 +82,10 @@ impl Forwarded for TransactionShard {
             _ => return None,
         };
         let two_phase = TwoPhase { is_enabled: fields.get()?, keeps_prepared: fields.get()? };
-        Some(TransactionRequest { command, two_phase })
+        if let TransactionCommand::InitProducer(init) = &mut command {
+            init.two_phase = two_phase;
+        }
+        Some(command)
     }
 
     fn encode_reply(reply: &TransactionReply) -> Option<Bytes> {
@@ -109,8 +117,8 @@ impl Forwarded for TransactionShard {
         }
     }
 
-    fn is_repeatable(request: &TransactionRequest) -> bool {
-        !matches!(request.command, TransactionCommand::InitProducer(_))
+    fn is_repeatable(command: &TransactionCommand) -> bool {
+        !matches!(command, TransactionCommand::InitProducer(_))
     }
 }
 

@@ -5,8 +5,9 @@ use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup a
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::protocol::StrBytes;
 
+use super::commands::text;
 use super::{
-    GroupFilter, GroupKind, GroupReply, GroupSummary, GroupTurn, Groups, classic, consumer,
+    GroupFilter, GroupKind, GroupReply, GroupShard, GroupSummary, GroupTurn, classic, consumer,
 };
 use crate::GroupId;
 use crate::machine::Token;
@@ -20,7 +21,7 @@ pub(super) const NOT_CONSUMER: &str = "is not a consumer group";
 
 /// DescribeGroups. The response for an unknown group depends on the version.
 pub(super) fn describe_classic(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     version: i16,
     group: &GroupId,
@@ -53,7 +54,7 @@ pub(super) fn not_classic(version: i16, group: &GroupId, reason: &str) -> Descri
 
 /// ConsumerGroupDescribe.
 pub(super) fn describe_consumer(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     token: Token,
@@ -77,7 +78,7 @@ pub(super) fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGr
 
 /// ListGroups. An unknown state or type in a filter matches nothing.
 pub(super) fn list(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     states: &[String],
     types: &[String],
@@ -90,16 +91,13 @@ pub(super) fn list(
 }
 
 /// Responds with every group and its committed offsets, for metrics.
-pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
+pub(super) fn overview(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, token: Token) {
     let hard = turn.hard();
-    let groups = shard.summaries(hard).map(|group| group.to_overview(hard)).collect();
+    let groups =
+        shard.summaries_without_share_groups(hard).map(|group| group.to_overview(hard)).collect();
     turn.respond(token, GroupReply::Overview(groups));
 }
 
 pub(super) fn message(group: &GroupId, reason: &str) -> StrBytes {
     StrBytes::from_string(format!("Group {group} {reason}."))
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

@@ -3,8 +3,12 @@
 
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{Offset, PartitionIndex, ProducerIdAndEpoch};
-use kafka_protocol::messages::consumer_group_describe_response::Member;
-use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
+use kafka_protocol::messages::consumer_group_describe_response::{
+    DescribedGroup as DescribedConsumerGroup, Member,
+};
+use kafka_protocol::messages::describe_groups_response::{
+    DescribedGroup as DescribedClassicGroup, DescribedGroupMember,
+};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -12,15 +16,20 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
+use kafka_protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::migration::consumer_protocol::read_assignment;
 use super::streams::messages::DescribedGroup as DescribedStreamsGroup;
-use super::{Call, Client, GroupCommand, GroupReply};
+use super::{Call, Client, GroupCommand, requests};
+use crate::Request;
 
 /// The first version that reports an unknown group as an error.
 const DESCRIBE_GROUPS_VERSION: i16 = 6;
@@ -32,10 +41,10 @@ const TXN_OFFSET_COMMIT_VERSION: i16 = 5;
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 const CLASSIC_MEMBER_TYPE: i8 = 0;
 
-/// A command, and the function that interprets its reply.
-pub struct AdminRequest<T> {
-    pub command: GroupCommand,
-    pub interpret: fn(GroupReply) -> Result<T, ErrorCode>,
+/// A request, and the function that interprets its response.
+pub struct AdminRequest<R: Request<GroupCommand>, T> {
+    pub request: R,
+    pub interpret: fn(R::Response) -> Result<T, ErrorCode>,
 }
 
 /// A classic, consumer or streams group.
@@ -62,53 +71,51 @@ pub struct DescribedMember {
 pub type TopicOffsets = (String, Vec<(PartitionIndex, Offset)>);
 
 /// Fails with `GroupIdNotFound` for a group of another type.
-pub fn describe_classic(group: &str) -> AdminRequest<DescribedGroup> {
-    let interpret = |reply| {
-        let GroupReply::DescribeClassic(group) = reply else { return Err(OTHER_REPLY) };
-        check([group.error_code])?;
-        let has_consumers = &*group.protocol_type == CONSUMER_PROTOCOL_TYPE;
-        let member = |member: &DescribedGroupMember| {
-            let assignment = has_consumers.then(|| read_assignment(&member.member_assignment));
-            DescribedMember {
-                member_id: member.member_id.to_string(),
-                instance_id: member.group_instance_id.as_deref().map(str::to_owned),
-                client_id: member.client_id.to_string(),
-                client_host: member.client_host.to_string(),
-                uses_classic_protocol: true,
-                assignment: assignment
-                    .and_then(Result::ok)
-                    .map_or(Vec::new(), |assignment| assignment.partitions),
-            }
-        };
-        Ok(DescribedGroup {
-            protocol_type: group.protocol_type.to_string(),
-            state: group.group_state.to_string(),
-            assignor: group.protocol_data.to_string(),
-            members: group.members.iter().map(member).collect(),
-        })
+pub fn describe_classic(group: &str) -> AdminRequest<requests::DescribeClassic, DescribedGroup> {
+    let request =
+        requests::DescribeClassic { version: DESCRIBE_GROUPS_VERSION, group: group.into() };
+    AdminRequest { request, interpret: classic_group }
+}
+
+fn classic_group(group: DescribedClassicGroup) -> Result<DescribedGroup, ErrorCode> {
+    check([group.error_code])?;
+    let members = group.members.iter().map(|member| classic_member(member, &group.protocol_type));
+    Ok(DescribedGroup {
+        protocol_type: group.protocol_type.to_string(),
+        state: group.group_state.to_string(),
+        assignor: group.protocol_data.to_string(),
+        members: members.collect(),
+    })
+}
+
+fn classic_member(member: &DescribedGroupMember, protocol_type: &str) -> DescribedMember {
+    let assignment = match protocol_type {
+        CONSUMER_PROTOCOL_TYPE => read_assignment(&member.member_assignment).ok(),
+        _ => None,
     };
-    AdminRequest {
-        command: GroupCommand::DescribeClassic {
-            version: DESCRIBE_GROUPS_VERSION,
-            group: group.into(),
-        },
-        interpret,
+    DescribedMember {
+        member_id: member.member_id.to_string(),
+        instance_id: member.group_instance_id.as_deref().map(str::to_owned),
+        client_id: member.client_id.to_string(),
+        client_host: member.client_host.to_string(),
+        uses_classic_protocol: true,
+        assignment: assignment.map_or(Vec::new(), |assignment| assignment.partitions),
     }
 }
 
 /// Fails with `GroupIdNotFound` for a group of another type.
-pub fn describe_consumer(group: &str) -> AdminRequest<DescribedGroup> {
-    let interpret = |reply| {
-        let GroupReply::DescribeConsumer(group) = reply else { return Err(OTHER_REPLY) };
-        check([group.error_code])?;
-        Ok(DescribedGroup {
-            protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
-            state: group.group_state.to_string(),
-            assignor: group.assignor_name.to_string(),
-            members: group.members.into_iter().map(consumer_member).collect(),
-        })
-    };
-    AdminRequest { command: GroupCommand::DescribeConsumer(group.into()), interpret }
+pub fn describe_consumer(group: &str) -> AdminRequest<requests::DescribeConsumer, DescribedGroup> {
+    AdminRequest { request: requests::DescribeConsumer(group.into()), interpret: consumer_group }
+}
+
+fn consumer_group(group: DescribedConsumerGroup) -> Result<DescribedGroup, ErrorCode> {
+    check([group.error_code])?;
+    Ok(DescribedGroup {
+        protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
+        state: group.group_state.to_string(),
+        assignor: group.assignor_name.to_string(),
+        members: group.members.into_iter().map(consumer_member).collect(),
+    })
 }
 
 fn consumer_member(member: Member) -> DescribedMember {
@@ -144,54 +151,49 @@ impl From<DescribedStreamsGroup> for DescribedGroup {
 }
 
 /// Fetches all committed offsets of a group.
-pub fn fetch_offsets(group: &str) -> AdminRequest<Vec<TopicOffsets>> {
-    let interpret = |reply| {
-        let GroupReply::FetchOffsets(group) = reply else { return Err(OTHER_REPLY) };
-        check([group.error_code])?;
-        let topics = group.topics.iter().map(|topic| {
-            let committed =
-                topic.partitions.iter().filter(|partition| partition.committed_offset >= 0);
-            let offsets = committed.map(|partition| {
-                (
-                    PartitionIndex::new(partition.partition_index),
-                    Offset::new(partition.committed_offset),
-                )
-            });
-            (topic.name.to_string(), offsets.collect())
-        });
-        Ok(topics.collect())
-    };
+pub fn fetch_offsets(group: &str) -> AdminRequest<requests::FetchOffsets, Vec<TopicOffsets>> {
     let group = OffsetFetchRequestGroup::default().with_group_id(text(group)).with_topics(None);
-    let command =
-        GroupCommand::FetchOffsets { version: OFFSETS_VERSION, group, require_stable: false };
-    AdminRequest { command, interpret }
+    let request = requests::FetchOffsets { version: OFFSETS_VERSION, group, require_stable: false };
+    AdminRequest { request, interpret: fetched_offsets }
+}
+
+fn fetched_offsets(group: OffsetFetchResponseGroup) -> Result<Vec<TopicOffsets>, ErrorCode> {
+    check([group.error_code])?;
+    let topics = group.topics.iter().map(|topic| {
+        let committed = topic.partitions.iter().filter(|row| row.committed_offset >= 0);
+        let offsets = committed.map(|row| {
+            (PartitionIndex::new(row.partition_index), Offset::new(row.committed_offset))
+        });
+        (topic.name.to_string(), offsets.collect())
+    });
+    Ok(topics.collect())
 }
 
 /// Commits without being a member. Fails with `UnknownMemberId` if the group has members.
-pub fn commit_offsets(group: &str, client: Client, topics: &[TopicOffsets]) -> AdminRequest<()> {
-    let interpret = |reply| {
-        let GroupReply::CommitOffsets(response) = reply else { return Err(OTHER_REPLY) };
-        check(
-            response
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|partition| partition.error_code),
-        )
-    };
-    let partition = |(partition, offset): &(PartitionIndex, Offset)| {
-        OffsetCommitRequestPartition::default()
-            .with_partition_index(partition.get())
-            .with_committed_offset(offset.get())
-    };
+pub fn commit_offsets(
+    group: &str,
+    client: Client,
+    topics: &[TopicOffsets],
+) -> AdminRequest<requests::CommitOffsets, ()> {
     let topics = topics.iter().map(|(topic, offsets)| {
-        let partitions = offsets.iter().map(partition).collect();
-        OffsetCommitRequestTopic::default().with_name(text(topic)).with_partitions(partitions)
+        let partitions = offsets.iter().map(|(partition, offset)| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(partition.get())
+                .with_committed_offset(offset.get())
+        });
+        OffsetCommitRequestTopic::default()
+            .with_name(text(topic))
+            .with_partitions(partitions.collect())
     });
     let request =
         OffsetCommitRequest::default().with_group_id(text(group)).with_topics(topics.collect());
-    let call = Call { version: OFFSETS_VERSION, client, request };
-    AdminRequest { command: GroupCommand::CommitOffsets(call), interpret }
+    let request = requests::CommitOffsets(Call::new(OFFSETS_VERSION, client, request));
+    AdminRequest { request, interpret: check_committed }
+}
+
+fn check_committed(response: OffsetCommitResponse) -> Result<(), ErrorCode> {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    check(partitions.map(|partition| partition.error_code))
 }
 
 /// Commits one offset in a transaction of version 2, without being a member.
@@ -200,7 +202,7 @@ pub fn commit_in_transaction(
     client: Client,
     (transactional_id, producer): (&str, ProducerIdAndEpoch),
     (topic, partition, offset): (&str, PartitionIndex, Offset),
-) -> AdminRequest<()> {
+) -> AdminRequest<requests::CommitInTransaction, ()> {
     let partition = TxnOffsetCommitRequestPartition::default()
         .with_partition_index(partition.get())
         .with_committed_offset(offset.get());
@@ -211,48 +213,42 @@ pub fn commit_in_transaction(
         .with_producer_epoch(producer.epoch.get())
         .with_group_id(text(group))
         .with_topics(vec![topic.with_partitions(vec![partition])]);
-    let call = Call { version: TXN_OFFSET_COMMIT_VERSION, client, request };
-    AdminRequest { command: GroupCommand::CommitInTransaction(call), interpret: check_committed }
+    let call = Call::new(TXN_OFFSET_COMMIT_VERSION, client, request);
+    AdminRequest { request: requests::CommitInTransaction(call), interpret: check_pending }
 }
 
-fn check_committed(reply: GroupReply) -> Result<(), ErrorCode> {
-    let GroupReply::CommitInTransaction(response) = reply else { return Err(OTHER_REPLY) };
+fn check_pending(response: TxnOffsetCommitResponse) -> Result<(), ErrorCode> {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     check(partitions.map(|partition| partition.error_code))
 }
 
 /// Deletes the offsets in a topic that has this many partitions.
-pub fn delete_offsets(group: &str, topic: &str, partitions: usize) -> AdminRequest<()> {
-    let interpret = |reply| {
-        let GroupReply::DeleteOffsets(response) = reply else { return Err(OTHER_REPLY) };
-        check([response.error_code])?;
-        check(
-            response
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|partition| partition.error_code),
-        )
-    };
-    let partition = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
+pub fn delete_offsets(
+    group: &str,
+    topic: &str,
+    partitions: usize,
+) -> AdminRequest<requests::DeleteOffsets, ()> {
+    let partitions = (0..)
+        .take(partitions)
+        .map(|index| OffsetDeleteRequestPartition::default().with_partition_index(index));
     let topic = OffsetDeleteRequestTopic::default()
         .with_name(text(topic))
-        .with_partitions((0..).take(partitions).map(partition).collect());
+        .with_partitions(partitions.collect());
     let request =
         OffsetDeleteRequest::default().with_group_id(text(group)).with_topics(vec![topic]);
-    AdminRequest { command: GroupCommand::DeleteOffsets(request), interpret }
+    AdminRequest { request: requests::DeleteOffsets(request), interpret: check_deleted }
 }
 
-pub fn delete_group(group: &str) -> AdminRequest<()> {
-    let interpret = |reply| {
-        let GroupReply::DeleteGroup(result) = reply else { return Err(OTHER_REPLY) };
-        check([result.error_code])
-    };
-    AdminRequest { command: GroupCommand::DeleteGroup(group.into()), interpret }
+fn check_deleted(response: OffsetDeleteResponse) -> Result<(), ErrorCode> {
+    check([response.error_code])?;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    check(partitions.map(|partition| partition.error_code))
 }
 
-/// The reply belongs to another command.
-const OTHER_REPLY: ErrorCode = ErrorCode::UnknownServerError;
+pub fn delete_group(group: &str) -> AdminRequest<requests::DeleteGroup, ()> {
+    let request = requests::DeleteGroup(group.into());
+    AdminRequest { request, interpret: |result| check([result.error_code]) }
+}
 
 /// Returns the first error among `codes`.
 fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_observe::warn;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{ProducerIdAndEpoch, TransactionVersion, Uuid};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::machine::{Machine, Turn};
 use crate::{GroupId, TransactionalId};
@@ -18,6 +20,14 @@ pub struct Call<R> {
     /// The request body. Its strings and bytes are slices of the request frame, so copy whatever is
     /// retained.
     pub request: R,
+    /// For `TopicVisibility`; empty unless ACLs apply and the command needs it.
+    pub caller: Bytes,
+}
+
+impl<R> Call<R> {
+    pub fn new(version: i16, client: Client, request: R) -> Self {
+        Self { version, client, request, caller: Bytes::new() }
+    }
 }
 
 /// The client that sent a request.
@@ -29,19 +39,11 @@ pub struct Client {
     pub host: Arc<str>,
 }
 
-/// Work that a shard of groups delegates to the broker.
-#[derive(Clone, Debug)]
-pub enum GroupEffect {
-    /// Calls the transaction coordinator. The result returns as
-    /// [`GroupCommand::TransactionVerified`].
-    VerifyTransaction(VerifyTransaction),
-}
-
 /// A request to verify that this shard's partition is part of a producer's open transaction.
 #[derive(Clone, Debug)]
 pub struct VerifyTransaction {
     /// The id of this effect. It is random, so it stays unique when the shard is reloaded.
-    pub errand: Uuid,
+    pub effect_id: Uuid,
     pub transactional_id: TransactionalId,
     pub producer: ProducerIdAndEpoch,
     /// Under transaction version 2, verification also adds the partition to the transaction.
@@ -90,4 +92,9 @@ pub(crate) fn check_response_size<M: Machine>(
         "group response exceeds the memory budget; rejecting the request with POLICY_VIOLATION; raise highwater.memory.bytes"
     );
     Err(ErrorCode::PolicyViolation)
+}
+
+/// Copies a string into a protocol message.
+pub(crate) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }

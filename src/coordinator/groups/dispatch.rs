@@ -1,34 +1,35 @@
 //! Dispatches each command, timer and record to the kind of group that it belongs to.
 
-use bytes::Bytes;
+use std::mem;
 
 use super::consumer::member::LEAVE_EPOCH;
 use super::idle::with_group;
 use super::migration::{self, consumer_heartbeat};
 use super::{
-    Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupTimer, GroupTurn, Groups,
-    GroupsHard, HardGroup, admin, admission, classic, consumer, offsets, records,
+    Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn,
+    GroupsHard, HardGroup, admin, admission, classic, consumer, offsets, ownership, records,
 };
-use crate::GroupId;
 use crate::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 
-fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
-    matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
-}
+impl Machine for GroupShard {
+    type Command = GroupCommand;
+    type Reply = GroupReply;
+    type Record = GroupRecord;
+    type Hard = GroupsHard;
+    type Timer = GroupTimer;
+    type Effect = GroupEffect;
 
-impl Groups {
-    /// Decides a command of `caller`, which is empty if there is none.
-    pub(super) fn decide_for(
-        &mut self,
-        caller: Bytes,
-        turn: &mut GroupTurn<'_>,
-        command: GroupCommand,
-        token: Token,
-    ) {
-        self.consumer_topics.caller = caller;
-        if let Some(refusal) = admission::error_response(turn, &command) {
+    fn decide(&mut self, turn: &mut GroupTurn<'_>, mut command: GroupCommand, token: Token) {
+        if let GroupCommand::DeleteGroup(id) = &command
+            && self.is_share_group(turn.hard(), id.as_str())
+        {
+            return self.share.delete_group(turn, id, token);
+        }
+        let refusal = ownership::claim_id(self, turn, &command);
+        if let Some(refusal) = refusal.or_else(|| admission::error_response(turn, &command)) {
             return turn.respond(token, refusal);
         }
+        self.consumer_topics.caller = command.caller_mut().map(mem::take).unwrap_or_default();
         match command.group_id() {
             Some(id) => {
                 with_group(self, turn, &id, |shard, turn| shard.dispatch(turn, command, token))
@@ -38,29 +39,116 @@ impl Groups {
         offsets::start_newly_matched(self, turn);
     }
 
-    /// Applies a record that is not part of a transaction.
-    pub(super) fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
-        match record {
-            GroupRecord::OffsetCommit { group, topic, partition, value } => {
-                hard.offsets.apply(group, topic, *partition, value.as_ref());
+    fn expired(&mut self, turn: &mut GroupTurn<'_>, timer: GroupTimer) {
+        match timer {
+            GroupTimer::Classic(group, timer) => {
+                with_group(self, turn, group.as_str(), |shard, turn| {
+                    classic::expired(shard, turn, &group, timer);
+                });
             }
-            GroupRecord::ClassicGroup { group, value } => {
-                hard.unpack(group);
-                classic::apply(hard, group, value.as_ref());
+            GroupTimer::Consumer(group, timer) => {
+                with_group(self, turn, group.as_str(), |shard, turn| {
+                    let member = consumer::timers::timed_out_member(turn, &group, timer);
+                    migration::remove_members(shard, turn, &group, member.as_slice());
+                });
             }
-            record => consumer::apply(hard, record),
+            GroupTimer::ShareSession(group, member) => self.share.expire(turn, &group, &member),
+            GroupTimer::ShareRetry(group) => self.share.retry(turn, &group),
+            GroupTimer::StreamsSession(group, member) => {
+                self.streams.expire(turn, &group, &member, "session");
+            }
+            GroupTimer::StreamsRebalance(group, member) => {
+                self.streams.expire(turn, &group, &member, "rebalance");
+            }
+            GroupTimer::OffsetExpiry => offsets::expire(self, turn),
+            GroupTimer::Deletions => offsets::resume_deletions(self, turn),
+            GroupTimer::ProducerExpiry => offsets::expire_producers(self, turn),
         }
     }
 
-    /// Deletes the metadata of a classic group without members, so that a group of another type can
-    /// take over its id and offsets. Returns false if the id belongs to any other group.
-    pub(super) fn release_id(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) -> bool {
-        with_group(self, turn, id.as_str(), |shard, turn| {
-            let is_empty = shard.classic.get(id).is_some_and(|group| group.is_empty());
-            is_empty && classic::remove_for_upgrade(shard, turn, id).is_some()
-        })
+    fn restore_producers(&mut self, producers: &[LogProducer]) {
+        self.producers.restore(producers);
     }
 
+    fn loaded(&mut self, turn: &mut GroupTurn<'_>) {
+        classic::loaded(self, turn);
+        consumer::loaded(self, turn);
+        offsets::loaded(self, turn);
+        self.share.loaded(turn);
+        self.streams.loaded(turn);
+    }
+
+    fn image_changed(&mut self, turn: &mut GroupTurn<'_>) {
+        consumer::image_changed(self, turn);
+        offsets::image_changed(self, turn);
+        self.share.image_changed(turn);
+        self.streams.image_changed();
+    }
+
+    fn apply(hard: &mut GroupsHard, entry: &Entry<GroupRecord>) {
+        match entry {
+            Entry::Record(record) => apply_record(hard, record),
+            Entry::Pending { producer, record } => hard.offsets.apply_pending(*producer, record),
+            Entry::Ended { producer, outcome } => hard.offsets.apply_ended(*producer, *outcome),
+        }
+    }
+
+    fn encode(record: &GroupRecord) -> KeyValue {
+        records::encode(record)
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
+        records::decode(key, value)
+    }
+
+    fn state_bytes(&self, hard: &GroupsHard) -> usize {
+        let waiting = self.verifications.waiting_bytes();
+        let soft = self.footprint.bytes() + self.producers.footprint_bytes() + waiting;
+        let stored =
+            hard.groups_bytes + hard.idle.footprint_bytes() + hard.offsets.footprint_bytes();
+        soft + stored
+            + self.share.state_bytes(&hard.share)
+            + self.streams.state_bytes(&hard.streams)
+    }
+
+    fn grows(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
+        admission::grows(self, hard, command)
+    }
+
+    fn adds_group(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
+        admission::adds_group(self, hard, command)
+    }
+
+    fn may_start_batch(record: &GroupRecord) -> bool {
+        matches!(record, GroupRecord::OffsetCommit { .. })
+    }
+
+    fn is_slow(&self, hard: &GroupsHard, command: &GroupCommand, now: Now) -> bool {
+        match command {
+            GroupCommand::ConsumerHeartbeat(Call { request, .. })
+                if request.member_epoch == LEAVE_EPOCH =>
+            {
+                consumer::has_outdated_patterns(self, hard, &request.group_id)
+            }
+            GroupCommand::ConsumerHeartbeat(Call { request, .. }) => {
+                let pattern = request.subscribed_topic_regex.as_deref();
+                consumer::may_match_patterns(self, hard, &request.group_id, pattern, now.wall)
+            }
+            GroupCommand::Join(Call { request, .. }) => {
+                consumer::may_match_patterns(self, hard, &request.group_id, None, now.wall)
+            }
+            GroupCommand::Share(command) => self.share.is_slow(&hard.share, command),
+            GroupCommand::Streams(command) => self.streams.is_slow(&hard.streams, command),
+            GroupCommand::List { .. }
+            | GroupCommand::Overview
+            | GroupCommand::RewindOffsets(_)
+            | GroupCommand::Mirror(_) => true,
+            _ => false,
+        }
+    }
+}
+
+impl GroupShard {
     /// Executes a command. The group that it addresses must be unpacked.
     fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
         use GroupCommand as Command;
@@ -91,8 +179,8 @@ impl Groups {
             Command::CommitInTransaction(call) => {
                 offsets::commit_in_transaction(self, turn, call, token);
             }
-            Command::TransactionVerified { errand, producer, verdict } => {
-                offsets::complete_verification(self, turn, producer, errand, verdict);
+            Command::TransactionVerified { effect_id, producer, verdict } => {
+                offsets::complete_verification(self, turn, producer, effect_id, verdict);
                 turn.respond(token, GroupReply::TransactionVerified);
             }
             Command::EndTransaction(marker) => {
@@ -100,12 +188,8 @@ impl Groups {
                 turn.respond(token, GroupReply::EndTransaction(taken));
             }
             Command::FetchOffsets { version, group, require_stable } => {
-                offsets::fetch(
-                    self,
-                    turn,
-                    &offsets::Fetch { version, group, require_stable },
-                    token,
-                );
+                let fetch = offsets::Fetch { version, group, require_stable };
+                offsets::fetch(self, turn, &fetch, token);
             }
             Command::StartAtBeginning { group, partitions } => {
                 offsets::start_at_beginning(self, turn, &group, &partitions);
@@ -119,105 +203,36 @@ impl Groups {
             Command::DescribeConsumer(group) => admin::describe_consumer(self, turn, &group, token),
             Command::List { states, types } => admin::list(self, turn, &states, &types, token),
             Command::Overview => admin::overview(self, turn, token),
+            Command::RewindOffsets(ends) => {
+                offsets::rewind(self, turn, &ends);
+                turn.respond(token, GroupReply::RewindOffsets);
+            }
+            Command::Mirror(command) => {
+                let result = offsets::mirror::run(self, turn, &command);
+                turn.respond(token, GroupReply::Mirror(result));
+            }
+            Command::Share(command) => self.share.decide(turn, command, token),
+            Command::Streams(command) => self.streams.decide(turn, command, token),
         }
     }
 }
 
-impl Machine for Groups {
-    type Command = GroupCommand;
-    type Reply = GroupReply;
-    type Record = GroupRecord;
-    type Hard = GroupsHard;
-    type Timer = GroupTimer;
-    type Errand = GroupEffect;
-
-    fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        self.decide_for(Bytes::new(), turn, command, token);
-    }
-
-    fn expired(&mut self, turn: &mut GroupTurn<'_>, timer: GroupTimer) {
-        match timer {
-            GroupTimer::Classic(group, timer) => {
-                with_group(self, turn, group.as_str(), |shard, turn| {
-                    classic::expired(shard, turn, &group, timer);
-                });
-            }
-            GroupTimer::Consumer(group, timer) => {
-                with_group(self, turn, group.as_str(), |shard, turn| {
-                    let member = consumer::timers::timed_out_member(turn, &group, timer);
-                    migration::remove_members(shard, turn, &group, member.as_slice());
-                });
-            }
-            GroupTimer::OffsetExpiry => offsets::expire(self, turn),
-            GroupTimer::Deletions => offsets::resume_deletions(self, turn),
-            GroupTimer::ProducerExpiry => offsets::expire_producers(self, turn),
+/// Applies a record that is not part of a transaction.
+fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
+    match record {
+        GroupRecord::OffsetCommit { group, topic, partition, value } => {
+            hard.offsets.apply(group, topic, *partition, value.as_ref());
         }
-    }
-
-    fn restore_producers(&mut self, producers: &[LogProducer]) {
-        self.producers.restore(producers);
-    }
-
-    fn loaded(&mut self, turn: &mut GroupTurn<'_>) {
-        classic::loaded(self, turn);
-        consumer::loaded(self, turn);
-        offsets::loaded(self, turn);
-    }
-
-    fn image_changed(&mut self, turn: &mut GroupTurn<'_>) {
-        consumer::image_changed(self, turn);
-        offsets::image_changed(self, turn);
-    }
-
-    fn apply(hard: &mut GroupsHard, entry: &Entry<GroupRecord>) {
-        match entry {
-            Entry::Record(record) => Self::apply_record(hard, record),
-            Entry::Pending { producer, record } => hard.offsets.apply_pending(*producer, record),
-            Entry::Ended { producer, outcome } => hard.offsets.apply_ended(*producer, *outcome),
+        GroupRecord::ClassicGroup { group, value } => {
+            hard.unpack(group);
+            classic::apply(hard, group, value.as_ref());
         }
+        GroupRecord::Share(record) => hard.share.apply(record),
+        GroupRecord::Streams(record) => hard.streams.apply(record),
+        record => consumer::apply(hard, record),
     }
+}
 
-    fn encode(record: &GroupRecord) -> KeyValue {
-        records::encode(record)
-    }
-
-    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
-        records::decode(key, value)
-    }
-
-    fn state_bytes(&self, hard: &GroupsHard) -> usize {
-        let waiting = self.verifications.waiting_bytes();
-        let soft = self.footprint.bytes() + self.producers.footprint_bytes() + waiting;
-        soft + hard.groups_bytes + hard.idle.footprint_bytes() + hard.offsets.footprint_bytes()
-    }
-
-    fn grows(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        admission::grows(self, hard, command)
-    }
-
-    fn adds_group(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
-        admission::adds_group(self, hard, command)
-    }
-
-    fn may_start_batch(record: &GroupRecord) -> bool {
-        matches!(record, GroupRecord::OffsetCommit { .. })
-    }
-
-    fn is_slow(&self, hard: &GroupsHard, command: &GroupCommand, now: Now) -> bool {
-        match command {
-            GroupCommand::ConsumerHeartbeat(Call { request, .. })
-                if request.member_epoch == LEAVE_EPOCH =>
-            {
-                consumer::has_outdated_patterns(self, hard, &request.group_id)
-            }
-            GroupCommand::ConsumerHeartbeat(Call { request, .. }) => {
-                let pattern = request.subscribed_topic_regex.as_deref();
-                consumer::may_match_patterns(self, hard, &request.group_id, pattern, now.wall)
-            }
-            GroupCommand::Join(Call { request, .. }) => {
-                consumer::may_match_patterns(self, hard, &request.group_id, None, now.wall)
-            }
-            _ => matches!(command, GroupCommand::List { .. } | GroupCommand::Overview),
-        }
-    }
+fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
+    matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
 }

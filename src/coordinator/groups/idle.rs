@@ -9,7 +9,7 @@ use highwater_types::Timestamp;
 use super::classic::group::ClassicGroup;
 use super::classic::records::{ClassicGroupValue, restore_group};
 use super::consumer::group::ConsumerGroup;
-use super::{GroupKind, GroupTurn, Groups, GroupsHard, HardGroup};
+use super::{GroupKind, GroupShard, GroupTurn, GroupsHard, HardGroup};
 use crate::GroupId;
 use crate::packed::{Packer, Unpacker};
 
@@ -27,10 +27,10 @@ pub(crate) struct IdleGroup<'a> {
 
 /// Runs `work` with the group `id` unpacked, if it exists.
 pub(crate) fn with_group<T>(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &str,
-    work: impl FnOnce(&mut Groups, &mut GroupTurn<'_>) -> T,
+    work: impl FnOnce(&mut GroupShard, &mut GroupTurn<'_>) -> T,
 ) -> T {
     let previously_used = turn.hard().last_used.clone();
     if !turn.hard().groups.contains_key(id) && turn.hard().idle.contains(id) {
@@ -47,7 +47,7 @@ pub(crate) fn with_group<T>(
 }
 
 /// Rebuilds the soft state of a classic group that was just unpacked.
-fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
+fn restore_if_missing(shard: &mut GroupShard, hard: &GroupsHard, id: &GroupId) {
     if let Some(HardGroup::Classic(value)) = hard.groups.get(id)
         && !shard.classic.contains_key(id)
     {
@@ -57,7 +57,7 @@ fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
 
 /// Drops the soft state of a group that was packed or deleted. A classic group is kept if it has
 /// members that are not in its record yet.
-fn drop_soft_state(shard: &mut Groups, id: &GroupId) {
+fn drop_soft_state(shard: &mut GroupShard, id: &GroupId) {
     shard.consumer.remove(id);
     if shard.classic.get(id).is_some_and(ClassicGroup::is_idle) {
         shard.classic.remove(id);

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::consumer::group::ConsumerGroup;
 use super::idle::IdleGroup;
-use super::{GroupOverview, Groups, GroupsHard, HardGroup, consumer_group};
+use super::{GroupOverview, GroupShard, GroupsHard, HardGroup, consumer_group};
 use crate::GroupId;
 
 /// The type of the group that has a given id.
@@ -27,7 +27,7 @@ pub(crate) enum GroupKind {
 
 impl GroupKind {
     /// The type of an unpacked group, or `None` if the group does not exist.
-    pub(crate) fn of(shard: &Groups, hard: &GroupsHard, group: &str) -> Option<Self> {
+    pub(crate) fn of(shard: &GroupShard, hard: &GroupsHard, group: &str) -> Option<Self> {
         match hard.groups.get(group) {
             Some(HardGroup::Consumer(_)) => Some(Self::Consumer),
             Some(HardGroup::Classic(_)) => Some(Self::Classic),
@@ -48,7 +48,12 @@ impl GroupKind {
     }
 
     /// The state name used by ListGroups.
-    pub(crate) fn state(self, shard: &Groups, hard: &GroupsHard, group: &GroupId) -> &'static str {
+    pub(crate) fn state(
+        self,
+        shard: &GroupShard,
+        hard: &GroupsHard,
+        group: &GroupId,
+    ) -> &'static str {
         match self {
             Self::Classic => shard.classic.get(group).map_or("Dead", |group| group.state.name()),
             Self::Consumer => {
@@ -62,7 +67,7 @@ impl GroupKind {
         }
     }
 
-    pub(crate) fn members(self, shard: &Groups, hard: &GroupsHard, group: &GroupId) -> usize {
+    pub(crate) fn members(self, shard: &GroupShard, hard: &GroupsHard, group: &GroupId) -> usize {
         match self {
             Self::Classic => shard.classic.get(group).map_or(0, |group| group.members().len()),
             Self::Consumer => {
@@ -80,7 +85,7 @@ impl GroupKind {
     /// deleted nor expire.
     pub(crate) fn is_subscribed(
         self,
-        shard: &Groups,
+        shard: &GroupShard,
         hard: &GroupsHard,
         group: &GroupId,
         topic: &TopicName,
@@ -152,9 +157,15 @@ impl GroupFilter {
     }
 }
 
-impl Groups {
+impl GroupShard {
     /// Iterates over every group of the shard exactly once.
-    pub(crate) fn summaries<'a>(
+    pub fn summaries<'a>(&'a self, hard: &'a GroupsHard) -> impl Iterator<Item = GroupSummary<'a>> {
+        let others = self.summaries_without_share_groups(hard);
+        let others = others.filter(|group| !self.is_share_group(hard, group.id));
+        others.chain(hard.share.summaries().filter(|group| self.is_share_group(hard, group.id)))
+    }
+
+    pub(super) fn summaries_without_share_groups<'a>(
         &'a self,
         hard: &'a GroupsHard,
     ) -> impl Iterator<Item = GroupSummary<'a>> {

@@ -23,11 +23,11 @@ mod interest;
 mod listing;
 mod migration;
 mod offsets;
+mod ownership;
 pub mod plain_member;
 mod record_codec;
 pub mod records;
 mod settings;
-pub mod shard;
 pub mod share;
 #[cfg(test)]
 mod simulation;
@@ -41,7 +41,9 @@ mod timers;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_observe::Metrics;
+use highwater_types::error_code::ErrorCode;
 use highwater_types::{PartitionIndex, ProducerId, TopicName, TransactionMarker, Uuid};
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -72,18 +74,25 @@ use self::offsets::committed::CommittedOffsets;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::records::OffsetCommitValue;
 use self::offsets::verifications::Verifications;
+use self::share::records::ShareGroupRecord;
+use self::share::{ShareGroupCommand, ShareGroupReply, ShareGroups, ShareGroupsHard, StateChanges};
 use self::streams::group::StreamsGroupsHard;
+use self::streams::records::StreamsGroupRecord;
+use self::streams::{StreamsCommand, StreamsGroups, StreamsReply};
 use crate::machine::Turn;
 use crate::packed::PackedMap;
+use crate::request::commands;
 use crate::transactions::TransactionError;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use commands::check_response_size;
-pub use commands::{Call, Client, GroupEffect, GroupOverview, MarkerError, VerifyTransaction};
+pub use commands::{Call, Client, GroupOverview, MarkerError, VerifyTransaction};
 pub use consumer::metadata_updates::TopicVisibility;
 pub(crate) use idle::{IdleGroup, with_group};
 pub(crate) use listing::GroupKind;
 pub use listing::{GroupFilter, GroupSummary};
+pub use offsets::RecoveredEnds;
 pub use offsets::cleanup::OffsetKeeper;
+pub use offsets::mirror::{CopiedOffset, MirrorCommand};
 pub use settings::{GroupSettings, Migration, PROTECT_POSITIONS};
 pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 
@@ -94,11 +103,11 @@ pub const UNPACKED_GROUP_BYTES_MAX: usize = offsets::committed::PACKED_GROUP_BYT
 const ENTRY_BYTES: usize = 48;
 
 /// A turn on a shard of the group coordinator.
-pub type GroupTurn<'a> = Turn<'a, Groups>;
+pub type GroupTurn<'a> = Turn<'a, GroupShard>;
 
 /// The soft state and settings of a shard of the group coordinator.
 #[derive(Debug)]
-pub struct Groups {
+pub struct GroupShard {
     pub settings: Arc<GroupSettings>,
     /// Counts rebalances and offset commits, deletions and expirations.
     pub metrics: Arc<Metrics>,
@@ -119,11 +128,18 @@ pub struct Groups {
     pub producers: ShardProducerState,
     /// Transactional offset commits that await verification by the transaction coordinator.
     pub verifications: Verifications,
+    share: ShareGroups,
+    streams: StreamsGroups,
 }
 
-impl Groups {
+impl GroupShard {
     /// Creates the soft state of an empty shard.
-    pub fn new(settings: Arc<GroupSettings>, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        settings: Arc<GroupSettings>,
+        metrics: Arc<Metrics>,
+        share: ShareGroups,
+        streams: StreamsGroups,
+    ) -> Self {
         Self {
             settings,
             metrics,
@@ -136,6 +152,8 @@ impl Groups {
             footprint: Footprint::default(),
             producers: ShardProducerState::default(),
             verifications: Verifications::default(),
+            share,
+            streams,
         }
     }
 }
@@ -143,12 +161,13 @@ impl Groups {
 /// The hard state of a shard of the group coordinator: the result of replaying its records.
 #[derive(Debug, Default)]
 pub struct GroupsHard {
-    /// All groups except packed, empty ones. Modified only through `put`, `remove` and
-    /// `update_consumer_group`, which maintain `groups_bytes`.
+    /// The classic and consumer groups, except packed, empty ones. Modified only through `put`,
+    /// `remove` and `update_consumer_group`, which maintain `groups_bytes`.
     pub groups: HashMap<GroupId, HardGroup>,
     /// Committed offsets. A group can have offsets without an entry in `groups`.
     pub offsets: CommittedOffsets,
-    /// Streams groups. Their own state machine changes them; offsets are checked against them.
+    /// An id can be in `share` or `streams` as well as in `groups`; see `ownership`.
+    pub share: ShareGroupsHard,
     pub(crate) streams: StreamsGroupsHard,
     /// The estimated memory used by `groups`.
     pub(crate) groups_bytes: usize,
@@ -167,74 +186,83 @@ pub enum HardGroup {
     Consumer(Box<ConsumerGroup>),
 }
 
-/// A command to a shard of the group coordinator.
-#[derive(Debug)]
-pub enum GroupCommand {
-    /// JoinGroup.
-    Join(Call<JoinGroupRequest>),
-    /// SyncGroup.
-    Sync(Call<SyncGroupRequest>),
-    /// Heartbeat.
-    Heartbeat(Call<HeartbeatRequest>),
-    /// LeaveGroup.
-    Leave(Call<LeaveGroupRequest>),
-    /// ConsumerGroupHeartbeat (KIP-848).
-    ConsumerHeartbeat(Call<ConsumerGroupHeartbeatRequest>),
-    /// OffsetCommit. The caller has removed unknown partitions and set the topic ids that it knows.
-    CommitOffsets(Call<OffsetCommitRequest>),
-    /// TxnOffsetCommit. The caller has removed unknown partitions.
-    CommitInTransaction(Call<TxnOffsetCommitRequest>),
-    /// The result of a [`VerifyTransaction`] effect.
-    TransactionVerified {
-        /// The id of the effect, [`VerifyTransaction::errand`].
-        errand: Uuid,
-        producer: ProducerId,
-        /// `Ok` if this shard's partition is part of the producer's open transaction.
-        verdict: Result<(), TransactionError>,
-    },
-    /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
-    EndTransaction(TransactionMarker),
-    /// OffsetFetch for one group of the request.
-    FetchOffsets {
-        /// The API version of the request.
-        version: i16,
-        /// The group and the partitions to fetch.
-        group: OffsetFetchRequestGroup,
-        /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
-        require_stable: bool,
-    },
-    /// Commits offset 0 in those of these partitions in which the group has no offset.
-    StartAtBeginning { group: GroupId, partitions: Vec<TopicIdPartition> },
-    /// OffsetDelete. The caller has removed unknown partitions.
-    DeleteOffsets(OffsetDeleteRequest),
-    /// DeleteGroups for one group.
-    DeleteGroup(GroupId),
-    /// DescribeGroups for one group.
-    DescribeClassic {
-        /// The API version of the request.
-        version: i16,
-        group: GroupId,
-    },
-    /// ConsumerGroupDescribe for one group.
-    DescribeConsumer(GroupId),
-    /// ListGroups for the groups of this shard.
-    List {
-        /// Lower-case state names; empty matches all states.
-        states: Vec<String>,
-        /// Lower-case type names; empty matches all types.
-        types: Vec<String>,
-    },
-    /// Lists every group of this shard with its member count and offsets, for metrics.
-    Overview,
+commands! {
+    /// A command to a shard of the group coordinator.
+    #[derive(Debug)]
+    enum GroupCommand -> GroupReply {
+        Join(Call<JoinGroupRequest>) -> JoinGroupResponse,
+        Sync(Call<SyncGroupRequest>) -> SyncGroupResponse,
+        Heartbeat(Call<HeartbeatRequest>) -> HeartbeatResponse,
+        Leave(Call<LeaveGroupRequest>) -> LeaveGroupResponse,
+        ConsumerHeartbeat(Call<ConsumerGroupHeartbeatRequest>) -> ConsumerGroupHeartbeatResponse,
+        /// The caller has removed unknown partitions and set the topic ids that it knows.
+        CommitOffsets(Call<OffsetCommitRequest>) -> OffsetCommitResponse,
+        /// The caller has removed unknown partitions.
+        CommitInTransaction(Call<TxnOffsetCommitRequest>) -> TxnOffsetCommitResponse,
+        /// The result of a [`VerifyTransaction`] effect.
+        TransactionVerified {
+            effect_id: Uuid,
+            producer: ProducerId,
+            /// `Ok` if this shard's partition is part of the producer's open transaction.
+            verdict: Result<(), TransactionError>,
+        },
+        /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
+        EndTransaction(TransactionMarker) -> Result<(), MarkerError>,
+        /// OffsetFetch for one group of the request.
+        FetchOffsets {
+            /// The API version of the request.
+            version: i16,
+            /// The group and the partitions to fetch.
+            group: OffsetFetchRequestGroup,
+            /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
+            require_stable: bool,
+        } -> OffsetFetchResponseGroup,
+        /// Commits offset 0 in those of these partitions in which the group has no offset.
+        StartAtBeginning {
+            group: GroupId,
+            partitions: Vec<TopicIdPartition>,
+        },
+        /// The caller has removed unknown partitions.
+        DeleteOffsets(OffsetDeleteRequest) -> OffsetDeleteResponse,
+        /// Lowers the committed offsets that are beyond these ends.
+        RewindOffsets(Arc<RecoveredEnds>),
+        Mirror(MirrorCommand) -> Result<(), ErrorCode>,
+        /// DeleteGroups for one group of any kind.
+        DeleteGroup(GroupId) -> DeletableGroupResult,
+        /// DescribeGroups for one group.
+        DescribeClassic {
+            /// The API version of the request.
+            version: i16,
+            group: GroupId,
+        } -> DescribedGroup,
+        /// ConsumerGroupDescribe for one group.
+        DescribeConsumer(GroupId) -> DescribedConsumerGroup,
+        /// ListGroups for the groups of this shard.
+        List {
+            /// Lower-case state names; empty matches all states.
+            states: Vec<String>,
+            /// Lower-case type names; empty matches all types.
+            types: Vec<String>,
+        } -> Vec<ListedGroup>,
+        /// Lists every group that can have offsets, with its member count and offsets, for metrics.
+        Overview -> Vec<GroupOverview>,
+        Share(ShareGroupCommand) -> ShareGroupReply,
+        Streams(StreamsCommand) -> Box<StreamsReply>,
+    }
 }
 
 impl GroupCommand {
-    /// Whether the command can resolve regular expressions, whose matches depend on the caller.
-    pub fn needs_caller(&self) -> bool {
-        matches!(self, Self::Join(_) | Self::ConsumerHeartbeat(_))
+    /// The [`Call::caller`] of a command that can resolve regular expressions, whose matches depend
+    /// on the caller.
+    pub fn caller_mut(&mut self) -> Option<&mut Bytes> {
+        match self {
+            Self::Join(call) => Some(&mut call.caller),
+            Self::ConsumerHeartbeat(call) => Some(&mut call.caller),
+            _ => None,
+        }
     }
 
-    /// The group that the command addresses, if any.
+    /// The group that must be unpacked for the command, if any.
     pub(crate) fn group_id(&self) -> Option<StrBytes> {
         let id = match self {
             Self::Join(call) => &call.request.group_id,
@@ -253,38 +281,28 @@ impl GroupCommand {
             Self::TransactionVerified { .. }
             | Self::EndTransaction(_)
             | Self::List { .. }
-            | Self::Overview => return None,
+            | Self::Overview
+            | Self::RewindOffsets(_)
+            | Self::Mirror(_)
+            | Self::Share(_)
+            | Self::Streams(_) => return None,
         };
         Some(id.0.clone())
     }
 }
 
-/// The response to the [`GroupCommand`] of the same name.
-#[derive(Debug)]
-#[expect(missing_docs, reason = "each variant is the response to the command of the same name")]
-pub enum GroupReply {
-    Join(JoinGroupResponse),
-    Sync(SyncGroupResponse),
-    Heartbeat(HeartbeatResponse),
-    Leave(LeaveGroupResponse),
-    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
-    CommitOffsets(OffsetCommitResponse),
-    CommitInTransaction(TxnOffsetCommitResponse),
-    TransactionVerified,
-    EndTransaction(Result<(), MarkerError>),
-    FetchOffsets(OffsetFetchResponseGroup),
-    StartAtBeginning,
-    DeleteOffsets(OffsetDeleteResponse),
-    DeleteGroup(DeletableGroupResult),
-    DescribeClassic(DescribedGroup),
-    DescribeConsumer(DescribedConsumerGroup),
-    List(Vec<ListedGroup>),
-    Overview(Vec<GroupOverview>),
+/// Work that a shard of groups delegates to the broker.
+#[derive(Clone, Debug)]
+pub enum GroupEffect {
+    /// Calls the transaction coordinator. The result returns as
+    /// [`GroupCommand::TransactionVerified`].
+    VerifyTransaction(VerifyTransaction),
+    /// Calls the share coordinator. The result returns as [`ShareGroupCommand::StateChanged`].
+    ChangeShareState(StateChanges),
 }
 
 /// One record; `value` is `None` in a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's message definitions")]
 pub enum GroupRecord {
     /// Types 0 and 1: a committed offset.
     OffsetCommit {
@@ -310,6 +328,10 @@ pub enum GroupRecord {
     CurrentAssignment { group: GroupId, member: MemberId, value: Option<CurrentAssignmentValue> },
     /// Type 16: the topics that a regular expression matched.
     RegularExpression { group: GroupId, expression: String, value: Option<RegularExpressionValue> },
+    /// Types 10 to 15.
+    Share(ShareGroupRecord),
+    /// Types 17 and 19 to 23.
+    Streams(StreamsGroupRecord),
 }
 
 impl GroupsHard {

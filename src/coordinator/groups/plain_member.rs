@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,10 +13,14 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, OffsetCommitRequest,
+    OffsetCommitResponse,
+};
 
-use super::{Call, Client, GroupCommand, GroupReply};
+use super::commands::text;
+use super::{Call, Client, requests};
 
 const HEARTBEAT_VERSION: i16 = 1;
 const COMMIT_VERSION: i16 = 9;
@@ -88,7 +93,7 @@ impl Sender<'_> {
     /// The epoch with which a member leaves, and a consumer that is no member commits.
     pub const NO_EPOCH: i32 = -1;
 
-    pub fn heartbeat(self, report: Option<Report<'_>>) -> GroupCommand {
+    pub fn heartbeat(self, report: Option<Report<'_>>) -> requests::ConsumerHeartbeat {
         let mut request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(text(self.group).into())
             .with_member_id(text(self.member_id))
@@ -108,14 +113,14 @@ impl Sender<'_> {
                 .with_topic_partitions(Some(owned.collect()));
         }
         let client = self.client;
-        GroupCommand::ConsumerHeartbeat(Call { version: HEARTBEAT_VERSION, client, request })
+        requests::ConsumerHeartbeat(Call::new(HEARTBEAT_VERSION, client, request))
     }
 
     /// `offsets` are the next ones to read, each with its leader epoch and its metadata.
     pub fn commit(
         self,
         offsets: &[(KnownPartition<'_>, Offset, LeaderEpoch, &str)],
-    ) -> GroupCommand {
+    ) -> requests::CommitOffsets {
         let topics = offsets.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(|of_topic| {
             let partitions = of_topic.iter().map(|(partition, offset, epoch, metadata)| {
                 OffsetCommitRequestPartition::default()
@@ -134,16 +139,16 @@ impl Sender<'_> {
             .with_member_id(text(self.member_id))
             .with_generation_id_or_member_epoch(self.member_epoch)
             .with_topics(topics.collect());
-        GroupCommand::CommitOffsets(Call { version: COMMIT_VERSION, client: self.client, request })
+        requests::CommitOffsets(Call::new(COMMIT_VERSION, self.client, request))
     }
 }
 
-/// The command that fetches committed offsets. See [`GroupCommand::FetchOffsets`] for the flag.
+/// Fetches committed offsets. See [`super::GroupCommand::FetchOffsets`] for the flag.
 pub fn fetch_offsets(
     group: &str,
     partitions: &[KnownPartition<'_>],
     require_stable: bool,
-) -> GroupCommand {
+) -> requests::FetchOffsets {
     let topics = partitions.chunk_by(|a, b| a.topic_id == b.topic_id).map(|of_topic| {
         OffsetFetchRequestTopics::default()
             .with_name(text(of_topic[0].topic).into())
@@ -155,12 +160,11 @@ pub fn fetch_offsets(
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())
         .with_topics(Some(topics.collect()));
-    GroupCommand::FetchOffsets { version: FETCH_VERSION, group, require_stable }
+    requests::FetchOffsets { version: FETCH_VERSION, group, require_stable }
 }
 
 /// Reads the response to [`Sender::heartbeat`].
-pub fn heartbeat_result(reply: GroupReply) -> Result<Heartbeat, Refusal> {
-    let GroupReply::ConsumerHeartbeat(response) = reply else { mismatch(&reply) };
+pub fn heartbeat_result(response: ConsumerGroupHeartbeatResponse) -> Result<Heartbeat, Refusal> {
     check(response.error_code, response.error_message.as_deref())?;
     let assignment = response.assignment.map(|assignment| {
         let partitions = assignment.topic_partitions.into_iter().flat_map(|topic| {
@@ -177,15 +181,13 @@ pub fn heartbeat_result(reply: GroupReply) -> Result<Heartbeat, Refusal> {
 }
 
 /// Reads the response to [`Sender::commit`]. Partitions other than the failed one may be committed.
-pub fn commit_result(reply: GroupReply) -> Result<(), Refusal> {
-    let GroupReply::CommitOffsets(response) = reply else { mismatch(&reply) };
+pub fn commit_result(response: OffsetCommitResponse) -> Result<(), Refusal> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.try_for_each(|partition| check(partition.error_code, None))
 }
 
 /// Reads the response to [`fetch_offsets`], which is in the order of its partitions.
-pub fn fetched_offsets(reply: GroupReply) -> Result<Vec<FetchedOffset>, Refusal> {
-    let GroupReply::FetchOffsets(response) = reply else { mismatch(&reply) };
+pub fn fetched_offsets(response: OffsetFetchResponseGroup) -> Result<Vec<FetchedOffset>, Refusal> {
     check(response.error_code, None)?;
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let offsets = partitions.map(|partition| {
@@ -203,9 +205,8 @@ pub fn fetched_offsets(reply: GroupReply) -> Result<Vec<FetchedOffset>, Refusal>
     offsets.collect()
 }
 
-/// Reads the response to [`GroupCommand::DescribeConsumer`]. Any other kind of group has none.
-pub fn member_ids(reply: GroupReply) -> Vec<String> {
-    let GroupReply::DescribeConsumer(group) = reply else { mismatch(&reply) };
+/// Reads the response to [`requests::DescribeConsumer`]. Any other kind of group has none.
+pub fn member_ids(group: DescribedGroup) -> Vec<String> {
     group.members.iter().map(|member| member.member_id.to_string()).collect()
 }
 
@@ -214,14 +215,6 @@ fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
         ErrorCode::None => Ok(()),
         code => Err(Refusal { code, message: message.unwrap_or(code.text()).to_owned() }),
     }
-}
-
-fn mismatch(reply: &GroupReply) -> ! {
-    unreachable!("{reply:?} responds to another command")
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn wire_id(id: TopicId) -> uuid::Uuid {

@@ -4,21 +4,56 @@ mod log;
 
 use std::sync::Arc;
 
+use highwater_config::streams::StreamsSettings;
+use highwater_config::{Layers, Overrides, StaticValues};
 use highwater_metadata::{Image, PartitionState, Topic};
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{BrokerId, LeaderEpoch, TopicId, TopicName};
 
-use self::log::TestLog;
-use super::{GroupEffect, GroupSettings, Groups};
+pub(super) use self::log::TestLog;
+use super::share::{MembershipSettings, ShareGroups, ShareSettingsSource};
+use super::streams::{StreamsGroups, StreamsSettingsSource};
+use super::{GroupEffect, GroupSettings, GroupShard};
 use crate::machine::{KeyValue, Machine};
 use crate::test_shard::TestShard;
 
 /// A group coordinator shard under test.
-pub(super) type TestGroups = TestShard<Groups, TestLog, GroupEffect>;
+pub(super) type TestGroups = TestShard<GroupShard, TestLog, GroupEffect>;
+
+/// The defaults of Kafka 4.4.
+pub(super) const SHARE_DEFAULTS: MembershipSettings = MembershipSettings {
+    new_topics_start_at_zero: true,
+    session_timeout_ms: 45_000,
+    heartbeat_interval_ms: 5_000,
+    assignment_interval_ms: 1_000,
+    members_max: 200,
+};
+
+impl ShareSettingsSource for MembershipSettings {
+    fn resolve(&self, _: &Image, _: &str) -> Self {
+        *self
+    }
+}
+
+impl StreamsSettingsSource for StreamsSettings {
+    fn resolve(&self, _: &Image, _: &str) -> Self {
+        self.clone()
+    }
+}
+
+pub(super) fn streams_defaults() -> StreamsSettings {
+    StreamsSettings::resolve(Layers::from_statics(&StaticValues::default()), &Overrides::new())
+}
 
 impl TestGroups {
     pub(super) fn new(settings: GroupSettings) -> Self {
-        let groups = Groups::new(Arc::new(settings), Arc::default());
+        Self::with_streams_settings(settings, streams_defaults())
+    }
+
+    pub(super) fn with_streams_settings(settings: GroupSettings, streams: StreamsSettings) -> Self {
+        let share = ShareGroups::new(Arc::new(SHARE_DEFAULTS));
+        let streams = StreamsGroups::new(Arc::new(streams), Arc::default());
+        let groups = GroupShard::new(Arc::new(settings), Arc::default(), share, streams);
         Self::with_machine(groups, Image::default())
     }
 
@@ -68,9 +103,11 @@ impl TestGroups {
     }
 
     /// A new state machine with the same settings.
-    fn fresh(&self) -> Groups {
-        let Groups { settings, metrics, expiry, .. } = &self.machine;
-        let mut groups = Groups::new(Arc::clone(settings), Arc::clone(metrics));
+    pub(super) fn fresh(&self) -> GroupShard {
+        let GroupShard { settings, metrics, expiry, share, streams, .. } = &self.machine;
+        let share = ShareGroups::new(Arc::clone(&share.settings));
+        let streams = StreamsGroups::new(Arc::clone(&streams.settings), Arc::default());
+        let mut groups = GroupShard::new(Arc::clone(settings), Arc::clone(metrics), share, streams);
         groups.expiry.commit_refresh_ms = expiry.commit_refresh_ms;
         groups
     }
@@ -82,7 +119,7 @@ impl TestGroups {
 
     /// A dump of the shard's whole state, for comparison.
     pub(super) fn state(&self) -> String {
-        let Groups { classic, consumer, consumer_topics, expiry, .. } = &self.machine;
+        let GroupShard { classic, consumer, consumer_topics, expiry, .. } = &self.machine;
         let soft = (classic, consumer, consumer_topics, expiry);
         format!("{soft:?} {:?} {:?} {}", self.hard, self.timers, self.log.len())
     }

@@ -433,7 +433,7 @@ fn protocols(name: &str, subscription: &'static [u8]) -> Vec<JoinGroupRequestPro
 
 fn call<R>(version: i16, request: R) -> Call<R> {
     let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
-    Call { version, client, request }
+    Call::new(version, client, request)
 }
 
 fn text(text: &str) -> StrBytes {

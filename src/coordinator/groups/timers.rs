@@ -5,10 +5,16 @@ use crate::{GroupId, MemberId};
 /// Identifies a timer of the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupTimer {
-    /// A timer of a classic group.
     Classic(GroupId, ClassicTimer),
-    /// A timer of a consumer group.
     Consumer(GroupId, ConsumerTimer),
+    /// The session timeout of a member of a share group.
+    ShareSession(GroupId, MemberId),
+    /// The end of the backoff after a failed change of share state.
+    ShareRetry(GroupId),
+    /// The session timeout of a member of a streams group.
+    StreamsSession(GroupId, MemberId),
+    /// The time that a member of a streams group has to revoke its tasks.
+    StreamsRebalance(GroupId, MemberId),
     /// The next check for expired offsets.
     OffsetExpiry,
     /// The next step of a deletion that spans several turns.

@@ -112,7 +112,7 @@ pub struct Host<M: Machine> {
     /// Returns the log of a shard, in the current leader epoch.
     pub log: Box<dyn Fn(PartitionIndex) -> Arc<dyn ShardLog> + Send + Sync>,
     /// Receives the effects that a shard emits. Must not block.
-    pub effects: Box<dyn Fn(ShardRef, M::Errand) + Send + Sync>,
+    pub effects: Box<dyn Fn(ShardRef, M::Effect) + Send + Sync>,
 }
 
 /// The state shared by all shards.

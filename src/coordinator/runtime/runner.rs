@@ -244,7 +244,7 @@ impl<M: Machine> Shard<M> {
         }
         let written = state.written;
         responses.into_iter().for_each(|(sender, reply)| respond(sender, Ok((reply, written))));
-        self.emit_effects(effects.errands, written);
+        self.emit_effects(effects.emitted, written);
         if let Some(due) = state.timers.next_due() {
             self.schedule_wakeup(due);
         }
@@ -261,7 +261,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Emits effects once the log is durable up to `written`.
-    fn emit_effects(self: &Arc<Self>, effects: Vec<M::Errand>, written: Option<Written>) {
+    fn emit_effects(self: &Arc<Self>, effects: Vec<M::Effect>, written: Option<Written>) {
         if effects.is_empty() {
             return;
         }

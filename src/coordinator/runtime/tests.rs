@@ -41,7 +41,7 @@ impl Machine for Words {
     type Record = String;
     type Hard = Vec<String>;
     type Timer = Token;
-    type Errand = String;
+    type Effect = String;
 
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: Command, token: Token) {
         match command {

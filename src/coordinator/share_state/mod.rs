@@ -85,7 +85,7 @@ impl Machine for ShareStates {
     type Record = ShareRecord;
     type Hard = StoredStates;
     type Timer = Infallible;
-    type Errand = ShareStateEffect;
+    type Effect = ShareStateEffect;
 
     fn decide(&mut self, turn: &mut StateTurn<'_>, command: ShareStateCommand, token: Token) {
         use ShareStateCommand as Command;

@@ -4,8 +4,8 @@
 use highwater_types::{ProducerIdAndEpoch, TopicPartition};
 
 use super::{
-    Partitions, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn,
-    Transactions, markers, write,
+    Partitions, Rejection, Transaction, TransactionError, TransactionShard, TransactionState,
+    TransactionTurn, markers, write,
 };
 use crate::TransactionalId;
 
@@ -19,7 +19,7 @@ const TOPIC_OVERHEAD: usize = 16;
 
 /// Adds partitions to a transaction. The first partition starts the transaction.
 pub(super) fn add(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     request: &Partitions,
 ) -> Result<(), Rejection> {
@@ -49,7 +49,7 @@ pub(super) fn add(
 
 /// Checks which partitions are part of the ongoing transaction (KIP-890, part 1).
 pub(super) fn verify(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &TransactionTurn<'_>,
     request: &Partitions,
 ) -> Vec<Result<(), TransactionError>> {

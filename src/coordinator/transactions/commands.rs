@@ -8,38 +8,41 @@ use highwater_types::{
     TransactionVersion, Uuid,
 };
 
-use super::TransactionState;
+use super::{TransactionState, TwoPhase};
 use crate::TransactionalId;
 use crate::pattern::Pattern;
+use crate::request::commands;
 
-/// A command to a shard of the transaction coordinator.
-#[derive(Clone, Debug)]
-pub enum TransactionCommand {
-    /// InitProducerId.
-    InitProducer(InitProducer),
-    /// AddPartitionsToTxn, AddOffsetsToTxn, or the first write to a partition under transaction
-    /// version 2. Adds all partitions or none.
-    AddPartitions(Partitions),
-    /// The first write to a partition under transaction version 1: verifies that the partitions are
-    /// in the open transaction.
-    VerifyPartitions(Partitions),
-    /// EndTxn.
-    End(End),
-    /// The markers of a [`WriteMarkers`] effect are durable in these partitions, or the partitions
-    /// were deleted.
-    MarkersWritten {
-        id: TransactionalId,
-        /// The id of the effect, [`WriteMarkers::errand`].
-        errand: Uuid,
-        /// Some or all of the effect's partitions.
-        partitions: Vec<TopicPartition>,
-    },
-    /// DescribeTransactions for one transactional id.
-    Describe(TransactionalId),
-    /// ListTransactions for this shard.
-    List(ListFilter),
-    /// Lists every ongoing or prepared transaction of this shard, for metrics.
-    Overview,
+commands! {
+    /// A command to a shard of the transaction coordinator.
+    #[derive(Clone, Debug)]
+    enum TransactionCommand -> TransactionReply {
+        InitProducer(crate::transactions::InitProducer)
+            -> Result<ProducerIdAndEpoch, TransactionError>,
+        /// AddPartitionsToTxn, AddOffsetsToTxn, or the first write to a partition under transaction
+        /// version 2. Adds all partitions or none.
+        AddPartitions(Partitions) -> Result<(), TransactionError>,
+        /// The first write to a partition under transaction version 1: verifies that the partitions
+        /// are in the open transaction. Returns one result per partition, in request order.
+        VerifyPartitions(Partitions) -> Vec<Result<(), TransactionError>>,
+        /// Returns the producer id and epoch for the next transaction; unchanged under transaction
+        /// version 1.
+        End(crate::transactions::End) -> Result<ProducerIdAndEpoch, TransactionError>,
+        /// The markers of a [`WriteMarkers`] effect are durable in these partitions, or the
+        /// partitions were deleted.
+        MarkersWritten {
+            id: TransactionalId,
+            effect_id: Uuid,
+            /// Some or all of the effect's partitions.
+            partitions: Vec<TopicPartition>,
+        },
+        /// DescribeTransactions for one transactional id.
+        Describe(TransactionalId) -> Result<TransactionDescription, TransactionError>,
+        /// ListTransactions for this shard.
+        List(ListFilter) -> Vec<TransactionListing>,
+        /// Lists every ongoing or prepared transaction of this shard, for metrics.
+        Overview -> Vec<TransactionOverview>,
+    }
 }
 
 /// An InitProducerId request of a transactional producer.
@@ -53,6 +56,7 @@ pub struct InitProducer {
     pub current: Option<ProducerIdAndEpoch>,
     /// The API version of the request, on which some responses depend.
     pub version: i16,
+    pub two_phase: TwoPhase,
 }
 
 /// A request to add or verify partitions of a transaction.
@@ -88,25 +92,8 @@ pub struct ListFilter {
     pub pattern: Option<Pattern>,
 }
 
-/// The response to the [`TransactionCommand`] of the same name.
-#[derive(Debug)]
-#[expect(missing_docs, reason = "each variant is the response to the command of the same name")]
-pub enum TransactionReply {
-    InitProducer(Result<ProducerIdAndEpoch, TransactionError>),
-    AddPartitions(Result<(), TransactionError>),
-    /// One result per partition, in request order.
-    VerifyPartitions(Vec<Result<(), TransactionError>>),
-    /// The producer id and epoch for the next transaction; unchanged under transaction version 1.
-    End(Result<ProducerIdAndEpoch, TransactionError>),
-    MarkersWritten,
-    Describe(Result<TransactionDescription, TransactionError>),
-    List(Vec<TransactionListing>),
-    Overview(Vec<TransactionOverview>),
-}
-
 /// An entry of a DescribeTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in the response")]
 pub struct TransactionDescription {
     pub state: TransactionState,
     pub timeout_ms: i32,
@@ -118,7 +105,6 @@ pub struct TransactionDescription {
 
 /// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in the response")]
 pub struct TransactionListing {
     pub id: TransactionalId,
     pub producer: ProducerId,
@@ -150,7 +136,7 @@ pub struct WriteMarkers {
     pub id: TransactionalId,
     /// The id of this effect, which the result must echo. A reloaded shard emits new effects for
     /// its prepared transactions and ignores the results of older ones.
-    pub errand: Uuid,
+    pub effect_id: Uuid,
     /// The producer id and epoch to write into the markers.
     pub producer: ProducerIdAndEpoch,
     pub outcome: TransactionResult,

@@ -8,8 +8,8 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use super::{
-    TransactionCommand, TransactionError, TransactionReply, TransactionRequest, TransactionTimer,
-    TransactionTurn, Transactions, TwoPhase,
+    TransactionCommand, TransactionError, TransactionReply, TransactionShard, TransactionTimer,
+    TransactionTurn,
 };
 use crate::TransactionalId;
 use crate::machine::Token;
@@ -26,16 +26,9 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct PendingCommand {
     pub(super) command: TransactionCommand,
-    pub(super) two_phase: TwoPhase,
     pub(super) token: Token,
     /// The deadline, set when the command is first delayed.
     pub(super) deadline: Option<Duration>,
-}
-
-impl PendingCommand {
-    pub(super) fn new(request: TransactionRequest, token: Token) -> Self {
-        Self { command: request.command, two_phase: request.two_phase, token, deadline: None }
-    }
 }
 
 /// The delayed commands of each transactional id, in arrival order and therefore in deadline order.
@@ -46,7 +39,7 @@ pub(super) struct DelayedCommands {
 
 /// Delays a command until the transaction has completed.
 pub(super) fn delay(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     mut pending: PendingCommand,
 ) {
@@ -65,7 +58,7 @@ pub(super) fn delay(
 /// Retries the commands delayed for a completed transaction. Some may be delayed again by the next
 /// one.
 pub(super) fn retry_delayed(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
 ) {
@@ -78,7 +71,7 @@ pub(super) fn retry_delayed(
 
 /// Rejects the delayed commands whose deadline has passed.
 pub(super) fn reject_expired(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: TransactionalId,
 ) {

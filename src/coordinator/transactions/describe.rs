@@ -8,7 +8,7 @@ use highwater_types::Timestamp;
 
 use super::{
     ListFilter, Transaction, TransactionDescription, TransactionError, TransactionListing,
-    TransactionOverview, TransactionState, TransactionTurn, Transactions, TransactionsHard,
+    TransactionOverview, TransactionShard, TransactionState, TransactionTurn, TransactionsHard,
 };
 use crate::TransactionalId;
 use crate::pattern::{Pattern, WorkBudgetExceeded};
@@ -16,7 +16,7 @@ use crate::pattern::{Pattern, WorkBudgetExceeded};
 /// Describes one transactional id. A prepared transaction lists only the partitions that still lack
 /// a marker.
 pub(super) fn describe(
-    shard: &Transactions,
+    shard: &TransactionShard,
     hard: &TransactionsHard,
     id: &TransactionalId,
 ) -> Result<TransactionDescription, TransactionError> {

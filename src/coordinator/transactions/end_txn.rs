@@ -10,8 +10,8 @@ use highwater_types::{ProducerId, ProducerIdAndEpoch, TransactionResult, Transac
 
 use super::add_partitions::{check_client, check_producer};
 use super::{
-    End, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn, Transactions,
-    cluster_version, markers,
+    End, Rejection, Transaction, TransactionError, TransactionShard, TransactionState,
+    TransactionTurn, cluster_version, markers,
 };
 use crate::TransactionalId;
 
@@ -26,7 +26,7 @@ enum EndAction {
 
 /// Handles EndTxn. Returns the producer id and epoch for the next transaction.
 pub(super) fn end(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     request: &End,
 ) -> Result<ProducerIdAndEpoch, Rejection> {
@@ -61,7 +61,7 @@ pub(super) fn end(
 
 /// Aborts an ongoing transaction on the coordinator's initiative, which fences its producer.
 pub(super) fn abort(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
     cause: AbortCause,
@@ -84,7 +84,7 @@ pub(super) fn abort(
 
 /// Allocates a new producer id if the current one has exhausted its epochs.
 fn next_id(
-    shard: &Transactions,
+    shard: &TransactionShard,
     metadata: &Transaction,
 ) -> Result<Option<ProducerId>, TransactionError> {
     metadata.is_exhausted().then(|| shard.new_producer_id()).transpose()

@@ -14,7 +14,8 @@ use highwater_types::Timestamp;
 
 use super::end_txn::abort;
 use super::{
-    TransactionRecord, TransactionState, TransactionTimer, TransactionTurn, Transactions, markers,
+    TransactionRecord, TransactionShard, TransactionState, TransactionTimer, TransactionTurn,
+    markers,
 };
 use crate::TransactionalId;
 use crate::packed::ScanCursor;
@@ -49,13 +50,13 @@ pub(super) struct ExpiryRound {
 }
 
 /// Schedules the first expiration round after a load.
-pub(super) fn loaded(shard: &Transactions, turn: &mut TransactionTurn<'_>) {
+pub(super) fn loaded(shard: &TransactionShard, turn: &mut TransactionTurn<'_>) {
     set_timer(shard, turn);
 }
 
 /// Aborts a transaction whose timeout has expired.
 pub(super) fn timed_out(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
 ) {
@@ -80,7 +81,7 @@ pub(super) fn timed_out(
 }
 
 /// Runs one turn of an expiration round, starting a new round if none is in progress.
-pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
+pub(super) fn expire(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>) {
     let cursor = &mut shard.expiry.cursor;
     if cursor.is_finished() {
         *cursor = ScanCursor::START;
@@ -94,7 +95,7 @@ pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
 }
 
 /// Expires some of the longest-idle ids early and returns their number.
-pub(super) fn evict(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) -> usize {
+pub(super) fn evict(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>) -> usize {
     let progress = &mut shard.expiry;
     if turn.now.monotonic < progress.no_eviction_before {
         return 0;
@@ -127,7 +128,7 @@ fn longest_idle(
     ids.into_iter().take(count_max).map(|(_, id)| id.into()).collect()
 }
 
-fn set_timer(shard: &Transactions, turn: &mut TransactionTurn<'_>) {
+fn set_timer(shard: &TransactionShard, turn: &mut TransactionTurn<'_>) {
     let delay_ms = match shard.expiry.cursor.is_finished() {
         true => shard.settings.remove_expired_transaction_cleanup_interval_ms,
         false => TURN_GAP_MS,

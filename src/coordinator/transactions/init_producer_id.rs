@@ -5,28 +5,27 @@ use highwater_types::{ProducerEpoch, ProducerIdAndEpoch, Timestamp};
 
 use super::end_txn::abort;
 use super::metadata::is_exhausted_epoch;
-use super::two_phase::{self, NO_TIMEOUT_MS, TwoPhase};
+use super::two_phase::{self, NO_TIMEOUT_MS};
 use super::{
-    InitProducer, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn,
-    Transactions, write,
+    InitProducer, Rejection, Transaction, TransactionError, TransactionShard, TransactionState,
+    TransactionTurn, write,
 };
 
 /// Assigns a producer id and epoch. The previous producer of the transactional id is fenced, and
 /// its open transaction is aborted first, unless the request keeps it.
 pub(super) fn init(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     request: &InitProducer,
-    options: TwoPhase,
 ) -> Result<ProducerIdAndEpoch, Rejection> {
     if request.id.as_str().is_empty() {
         return Err(TransactionError::InvalidRequest.into());
     }
     let is_in_range = (1..=shard.settings.transaction_max_timeout_ms).contains(&request.timeout_ms);
-    if !is_in_range && !options.is_enabled {
+    if !is_in_range && !request.two_phase.is_enabled {
         return Err(TransactionError::InvalidTimeout.into());
     }
-    let timeout_ms = if options.is_enabled { NO_TIMEOUT_MS } else { request.timeout_ms };
+    let timeout_ms = if request.two_phase.is_enabled { NO_TIMEOUT_MS } else { request.timeout_ms };
     let metadata = match turn.hard().lookup(request.id.as_str()) {
         Some(metadata) => metadata,
         None => Transaction::new(shard.new_producer_id()?),
@@ -36,7 +35,7 @@ pub(super) fn init(
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
             return Err(Rejection::RetryAfterCompletion);
         }
-        TransactionState::Ongoing if options.keeps_prepared => {
+        TransactionState::Ongoing if request.two_phase.keeps_prepared => {
             return two_phase::keep(shard, turn, request, &metadata, timeout_ms);
         }
         TransactionState::Ongoing => {
@@ -46,7 +45,7 @@ pub(super) fn init(
                 .lookup(request.id.as_str())
                 .is_some_and(|transaction| transaction.state.is_idle());
             return if has_ended {
-                init(shard, turn, request, options)
+                init(shard, turn, request)
             } else {
                 Err(Rejection::RetryAfterCompletion)
             };
@@ -88,7 +87,7 @@ fn check_expected_producer(
 
 /// The next state of an idle transactional id when its producer initializes.
 fn bump_epoch(
-    shard: &Transactions,
+    shard: &TransactionShard,
     metadata: &Transaction,
     current: Option<ProducerIdAndEpoch>,
     now: Timestamp,
@@ -111,7 +110,7 @@ fn bump_epoch(
 /// Handles a retry after a lost response by returning the same id and epoch. The reserved highest
 /// epoch is never returned, so a new producer id is allocated instead (Kafka fails in this case).
 fn retry_init(
-    shard: &Transactions,
+    shard: &TransactionShard,
     metadata: &Transaction,
     now: Timestamp,
 ) -> Result<Transaction, TransactionError> {

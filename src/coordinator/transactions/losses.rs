@@ -12,10 +12,10 @@ use highwater_observe::{AbortCause, warn};
 
 use super::end_txn::abort;
 use super::markers::is_half_message;
-use super::{Transaction, TransactionState, TransactionTurn, Transactions, write};
+use super::{Transaction, TransactionShard, TransactionState, TransactionTurn, write};
 use crate::TransactionalId;
 
-pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
+pub(super) fn loaded(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>) {
     let mut doubtful = Vec::from_iter(turn.hard().doubtful().iter().cloned());
     // The same log always yields the same effects in the same order.
     doubtful.sort_unstable();

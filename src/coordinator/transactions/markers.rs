@@ -7,8 +7,8 @@ use highwater_metadata::cluster_version;
 use highwater_types::{TopicPartition, TransactionResult, Uuid};
 
 use super::{
-    Transaction, TransactionEffect, TransactionState, TransactionTimer, TransactionTurn,
-    Transactions, WriteMarkers, delayed, write,
+    Transaction, TransactionEffect, TransactionShard, TransactionState, TransactionTimer,
+    TransactionTurn, WriteMarkers, delayed, write,
 };
 use crate::TransactionalId;
 
@@ -42,7 +42,7 @@ impl PendingMarkers {
 
 /// Writes the prepare record and requests the markers.
 pub(super) fn prepare(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
     mut prepared: Transaction,
@@ -54,7 +54,7 @@ pub(super) fn prepare(
 }
 
 /// After a load, resumes prepared transactions and starts the timeouts of ongoing ones.
-pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
+pub(super) fn loaded(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>) {
     let of = |wanted: fn(TransactionState) -> bool, turn: &TransactionTurn<'_>| {
         let found = turn.hard().active().filter(|(_, metadata)| wanted(metadata.state));
         let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
@@ -107,7 +107,7 @@ fn start_timeout_after(turn: &mut TransactionTurn<'_>, id: &TransactionalId, wai
 /// Handles partitions whose markers are durable or that were deleted. The result of a stale effect
 /// is ignored, because a newer effect is in flight.
 pub(super) fn markers_written(
-    shard: &mut Transactions,
+    shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
     effect_id: Uuid,
@@ -128,7 +128,11 @@ pub(super) fn markers_written(
 }
 
 /// Requests the markers of a prepared transaction, or completes it if it has no partitions.
-fn request_markers(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
+fn request_markers(
+    shard: &mut TransactionShard,
+    turn: &mut TransactionTurn<'_>,
+    id: &TransactionalId,
+) {
     let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
     if metadata.partitions.is_empty() {
         return complete(shard, turn, id);
@@ -140,7 +144,7 @@ fn request_markers(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id:
     let effect_id = turn.new_id();
     let markers = WriteMarkers {
         id: id.clone(),
-        errand: effect_id,
+        effect_id,
         producer: metadata.producer,
         outcome,
         version: metadata.version,
@@ -152,7 +156,7 @@ fn request_markers(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id:
 }
 
 /// Writes the completion record and retries the commands that were delayed for it.
-fn complete(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
+fn complete(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     shard.pending_markers.by_id.remove(id);
     let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
     let completed = metadata.completed(turn.now.wall);

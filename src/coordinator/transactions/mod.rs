@@ -25,7 +25,6 @@ mod markers;
 mod metadata;
 mod outcome;
 mod record;
-mod shard;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
@@ -51,7 +50,7 @@ use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 pub use commands::{
     End, InitProducer, ListFilter, Partitions, TransactionCommand, TransactionDescription,
     TransactionEffect, TransactionError, TransactionListing, TransactionOverview, TransactionReply,
-    WriteMarkers,
+    WriteMarkers, requests,
 };
 pub use describe::for_each_listed;
 pub use hard_state::TransactionsHard;
@@ -59,11 +58,10 @@ pub use markers::GATEWAY_TRANSACTIONS;
 pub use metadata::{Transaction, TransactionState};
 pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
-pub use shard::{TransactionRequest, TransactionShard};
 pub use two_phase::TwoPhase;
 
 /// A turn on a shard of the transaction coordinator.
-pub type TransactionTurn<'a> = Turn<'a, Transactions>;
+pub type TransactionTurn<'a> = Turn<'a, TransactionShard>;
 
 /// The most partitions that a request may add without counting as growth; see [`Machine::grows`].
 const GROWTH_PARTITIONS_MAX: usize = 64;
@@ -77,7 +75,7 @@ pub trait ProducerIdSource: Debug + Send + Sync + 'static {
 
 /// The soft state and settings of a shard of the transaction coordinator.
 #[derive(Debug)]
-pub struct Transactions {
+pub struct TransactionShard {
     settings: Arc<TransactionSettings>,
     /// Allocates ids for new producers and for those that have exhausted their epochs.
     producer_ids: Arc<dyn ProducerIdSource>,
@@ -103,7 +101,7 @@ pub enum TransactionTimer {
     Expiry,
 }
 
-impl Transactions {
+impl TransactionShard {
     /// Creates the soft state of an empty shard.
     pub fn new(
         settings: Arc<TransactionSettings>,
@@ -138,8 +136,7 @@ impl Transactions {
         use TransactionReply as Reply;
         let response = match &pending.command {
             Command::InitProducer(request) => {
-                init_producer_id::init(self, turn, request, pending.two_phase)
-                    .into_response(Reply::InitProducer)
+                init_producer_id::init(self, turn, request).into_response(Reply::InitProducer)
             }
             Command::AddPartitions(request) => {
                 add_partitions::add(self, turn, request).into_response(Reply::AddPartitions)
@@ -148,8 +145,8 @@ impl Transactions {
                 Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, request)))
             }
             Command::End(request) => end_txn::end(self, turn, request).into_response(Reply::End),
-            Command::MarkersWritten { id, errand, partitions } => {
-                markers::markers_written(self, turn, id, *errand, partitions);
+            Command::MarkersWritten { id, effect_id, partitions } => {
+                markers::markers_written(self, turn, id, *effect_id, partitions);
                 Some(Reply::MarkersWritten)
             }
             Command::Describe(id) => {
@@ -232,13 +229,13 @@ fn cluster_version(turn: &TransactionTurn<'_>) -> TransactionVersion {
     }
 }
 
-impl Machine for Transactions {
+impl Machine for TransactionShard {
     type Command = TransactionCommand;
     type Reply = TransactionReply;
     type Record = TransactionRecord;
     type Hard = TransactionsHard;
     type Timer = TransactionTimer;
-    type Errand = TransactionEffect;
+    type Effect = TransactionEffect;
 
     fn decide(
         &mut self,
@@ -246,7 +243,7 @@ impl Machine for Transactions {
         command: TransactionCommand,
         token: Token,
     ) {
-        self.execute(turn, PendingCommand::new(command.into(), token));
+        self.execute(turn, PendingCommand { command, token, deadline: None });
     }
 
     fn expired(&mut self, turn: &mut TransactionTurn<'_>, timer: TransactionTimer) {

@@ -9,6 +9,7 @@ use highwater_types::{
     PartitionIndex, ProducerEpoch, ProducerIdAndEpoch, TopicName, TopicPartition, TransactionResult,
 };
 
+use super::TwoPhase;
 use super::*;
 use crate::machine::{LogProducer, Write};
 use crate::test_shard::{Log, TestShard};
@@ -67,16 +68,9 @@ impl TestCoordinator {
         let source = Arc::clone(&ids) as Arc<dyn ProducerIdSource>;
         let mut image = Image::default();
         Arc::make_mut(&mut image.features).insert(TRANSACTION_VERSION.to_owned(), level);
-        let transactions = Transactions::new(Arc::new(settings()), source, Arc::clone(&metrics));
-        Self { shard: Shard::with_machine(TransactionShard(transactions), image), ids, metrics }
-    }
-
-    pub(super) fn send(&mut self, request: impl Into<TransactionRequest>) -> Token {
-        self.shard.send(request.into())
-    }
-
-    pub(super) fn call(&mut self, request: impl Into<TransactionRequest>) -> TransactionReply {
-        self.shard.call(request.into())
+        let transactions =
+            TransactionShard::new(Arc::new(settings()), source, Arc::clone(&metrics));
+        Self { shard: Shard::with_machine(transactions, image), ids, metrics }
     }
 
     /// Reports all requested markers as written.
@@ -88,16 +82,16 @@ impl TestCoordinator {
 
     /// Reports the markers of some partitions as written.
     pub(super) fn report(&mut self, effect: &WriteMarkers, partitions: Vec<TopicPartition>) {
-        let WriteMarkers { id, errand: effect, .. } = effect.clone();
-        self.call(TransactionCommand::MarkersWritten { id, errand: effect, partitions });
+        let WriteMarkers { id, effect_id, .. } = effect.clone();
+        self.call(TransactionCommand::MarkersWritten { id, effect_id, partitions });
     }
 
     /// Simulates a crash and reload. Pending responses and effects are lost.
     pub(super) fn restart(&mut self) {
         let source = Arc::clone(&self.ids) as Arc<dyn ProducerIdSource>;
-        let settings = Arc::clone(&self.machine.0.settings);
+        let settings = Arc::clone(&self.machine.settings);
         let metrics = Arc::clone(&self.metrics);
-        self.replay_log(TransactionShard(Transactions::new(settings, source, metrics)));
+        self.replay_log(TransactionShard::new(settings, source, metrics));
         self.loaded();
     }
 
@@ -199,6 +193,7 @@ pub(super) fn init(id: &str, current: Option<ProducerIdAndEpoch>) -> Transaction
         timeout_ms: 60_000,
         current,
         version: 4,
+        two_phase: TwoPhase::default(),
     })
 }
 

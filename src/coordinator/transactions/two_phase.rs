@@ -11,8 +11,8 @@
 use highwater_types::ProducerIdAndEpoch;
 
 use super::{
-    InitProducer, Rejection, Transaction, TransactionError, TransactionTimer, TransactionTurn,
-    Transactions, markers, write,
+    InitProducer, Rejection, Transaction, TransactionError, TransactionShard, TransactionTimer,
+    TransactionTurn, markers, write,
 };
 
 /// The timeout by which Kafka's records mark a producer whose transactions never time out.
@@ -30,7 +30,7 @@ pub struct TwoPhase {
 /// Hands an ongoing transaction to a new producer, and returns that producer's id and epoch. The
 /// timeout of the request applies to this transaction too.
 pub(super) fn keep(
-    shard: &Transactions,
+    shard: &TransactionShard,
     turn: &mut TransactionTurn<'_>,
     request: &InitProducer,
     ongoing: &Transaction,

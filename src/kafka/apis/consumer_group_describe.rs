@@ -5,7 +5,7 @@
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::Session;
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};
@@ -43,7 +43,7 @@ impl Entries for Groups {
     }
 
     fn send(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
-        let command = GroupCommand::DescribeConsumer((&***group).into());
+        let command = requests::DescribeConsumer((&***group).into());
         let described = groups::send(session, group, command);
         let group = group.clone();
         let operations =

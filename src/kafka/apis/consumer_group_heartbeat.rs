@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1. KIP-848, KIP-1082.
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::shared::groups;
@@ -12,7 +12,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: ConsumerGroupHeartbeatRequest = request.decode()?;
     let group = body.group_id.clone();
     let epoch = body.member_epoch;
-    let command = GroupCommand::ConsumerHeartbeat(groups::call(&request, body));
+    let command = requests::ConsumerHeartbeat(groups::call(&request, body));
     let pending = groups::send(&request.session, &group, command);
     let RequestContext { session, version, .. } = request;
     Ok(coordinators::later(version, async move {

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
@@ -18,7 +18,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let group_ids = unique(body.groups_names);
     let mut pending: Vec<PendingResult<DeletableGroupResult>> = Vec::with_capacity(group_ids.len());
     for group in &group_ids {
-        let command = GroupCommand::DeleteGroup((&***group).into());
+        let command = requests::DeleteGroup((&***group).into());
         pending.push(groups::send(&request.session, group, command));
     }
     Ok(Outcome::Later(Box::pin(async move {

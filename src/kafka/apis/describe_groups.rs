@@ -5,7 +5,7 @@
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::Session;
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use highwater_security::acl::Resource;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
@@ -48,7 +48,7 @@ impl Entries for Groups {
         let group = group.clone();
         let operations =
             wants_operations.then(|| session.authorized_operations(Resource::group(&group)));
-        let command = GroupCommand::DescribeClassic { version, group: (&**group).into() };
+        let command = requests::DescribeClassic { version, group: (&**group).into() };
         let described = groups::send(session, &group, command);
         Box::pin(async move {
             let described = described.await.unwrap_or_else(failed).with_group_id(group);

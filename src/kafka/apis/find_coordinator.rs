@@ -3,7 +3,7 @@
 //! Deviation: the first request creates the coordinator's internal topic and then succeeds, whereas
 //! Kafka returns COORDINATOR_NOT_AVAILABLE until the topic exists.
 
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions::TransactionShard;
 use highwater_security::acl::{Operation, Resource};

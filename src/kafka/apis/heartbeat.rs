@@ -1,6 +1,6 @@
 //! Heartbeat (12), versions 0-4. KIP-345, KIP-482.
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::shared::groups;
@@ -12,7 +12,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: HeartbeatRequest = request.decode()?;
     let version = request.version;
     let group = body.group_id.clone();
-    let command = GroupCommand::Heartbeat(groups::call(&request, body));
+    let command = requests::Heartbeat(groups::call(&request, body));
     let pending = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move { pending.await.unwrap_or_else(failed) }))
 }

@@ -45,8 +45,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         timeout_ms: body.transaction_timeout_ms,
         current,
         version,
+        two_phase,
     };
-    Ok(Outcome::from_step(request.session.init_two_phase_producer(init, two_phase), encode))
+    Ok(Outcome::from_step(request.session.init_two_phase_producer(init), encode))
 }
 
 fn read(request: &RequestContext) -> Result<(InitProducerIdRequest, TwoPhase), Disconnect> {

@@ -1,6 +1,6 @@
 //! JoinGroup (11), versions 0-9. KIP-62, KIP-345, KIP-394, KIP-482, KIP-559, KIP-800, KIP-814.
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
@@ -23,7 +23,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }
     let group = body.group_id.clone();
     let member_id = body.member_id.clone();
-    let command = GroupCommand::Join(groups::call(&request, body));
+    let command = requests::Join(groups::call(&request, body));
     let joined = match groups::try_send(&request.session, &group, command) {
         Ok(joined) => joined,
         Err(code @ ErrorCode::GroupAuthorizationFailed) => {

@@ -1,6 +1,6 @@
 //! LeaveGroup (13), versions 0-5. KIP-345, KIP-482, KIP-800.
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
@@ -19,7 +19,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         body.members = vec![MemberIdentity::default().with_member_id(body.member_id.clone())];
     }
     let group = body.group_id.clone();
-    let command = GroupCommand::Leave(groups::call(&request, body));
+    let command = requests::Leave(groups::call(&request, body));
     let left = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         for_version(left.await.unwrap_or_else(failed), version)

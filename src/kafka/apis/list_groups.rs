@@ -1,8 +1,7 @@
 //! ListGroups (16), versions 0-5. KIP-482, KIP-518, KIP-848.
 
 use highwater_broker::session::Session;
-use highwater_coordinator::group_shard::GroupShard;
-use highwater_coordinator::groups::{GroupFilter, GroupSummary};
+use highwater_coordinator::groups::{GroupFilter, GroupShard, GroupSummary};
 use highwater_coordinator::runtime::ShardView;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::list_groups_response::ListedGroup;

@@ -3,7 +3,7 @@
 //! Results are in request order; Kafka puts unknown partitions first.
 
 use highwater_broker::session::{Denied, MetadataView};
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -30,7 +30,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         return Ok(codec::respond(&response(&requested, || 0), version));
     }
     let group = body.group_id.clone();
-    let command = GroupCommand::CommitOffsets(groups::call(&request, body));
+    let command = requests::CommitOffsets(groups::call(&request, body));
     let committed = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         match committed.await {

@@ -3,7 +3,7 @@
 //! Results are in request order; Kafka puts unknown partitions first.
 
 use highwater_broker::session::MetadataView;
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -27,7 +27,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }
     let requested = remove_unknown(&mut body, &request.session.metadata());
     let group = body.group_id.clone();
-    let command = GroupCommand::DeleteOffsets(body);
+    let command = requests::DeleteOffsets(body);
     let deleted = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         match deleted.await {

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::{MetadataView, Session, TopicRef};
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -220,7 +220,7 @@ impl PendingGroup {
         if by_id && let Some(topics) = &mut group.topics {
             topics.retain(|topic| !topic.name.is_empty());
         }
-        let command = GroupCommand::FetchOffsets { version, group, require_stable };
+        let command = requests::FetchOffsets { version, group, require_stable };
         let result = groups::send(session, &id, command);
         Self { id, topics, denied, result }
     }

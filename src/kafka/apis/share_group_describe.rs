@@ -5,7 +5,7 @@
 
 use highwater_broker::BoxFuture;
 use highwater_broker::session::Session;
-use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use highwater_coordinator::share::requests;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest};
@@ -39,14 +39,13 @@ impl Entries for Groups {
     }
 
     fn send(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
-        let pending = session.share_group_request(ShareGroupCommand::Describe((&***group).into()));
+        let pending = session.share_group_request(requests::Describe((&***group).into()));
         let session = session.clone();
         let id = group.clone();
         let wants_operations = self.wants_operations;
         Box::pin(async move {
             let mut group = match async { pending?.await }.await {
-                Ok(ShareGroupReply::Describe(group)) => unless_hidden(&session, group),
-                Ok(other) => unreachable!("{other:?} does not describe a group"),
+                Ok(group) => unless_hidden(&session, group),
                 Err(error) => failed(share_groups::code(&error)),
             };
             if wants_operations && group.error_code == 0 {

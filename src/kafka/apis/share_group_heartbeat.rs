@@ -2,7 +2,7 @@
 //!
 //! Deviation: the heartbeat interval is shorter while a member waits for its assignment.
 
-use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use highwater_coordinator::share::requests;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::shared::{groups, share_groups};
@@ -11,12 +11,11 @@ use crate::responses::coordinators;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: ShareGroupHeartbeatRequest = request.decode()?;
-    let command = ShareGroupCommand::Heartbeat(groups::call(&request, body));
+    let command = requests::Heartbeat(groups::call(&request, body));
     let pending = request.session.share_group_request(command);
     Ok(coordinators::later(request.version, async move {
         match async { pending?.await }.await {
-            Ok(ShareGroupReply::Heartbeat(response)) => response,
-            Ok(other) => unreachable!("{other:?} does not respond to a heartbeat"),
+            Ok(response) => response,
             Err(error) => ShareGroupHeartbeatResponse::default()
                 .with_error_code(share_groups::code(&error).number()),
         }

@@ -1,6 +1,6 @@
 //! SyncGroup (14), versions 0-5. KIP-345, KIP-482, KIP-559.
 
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::shared::groups;
@@ -20,7 +20,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         return Ok(codec::respond(&failed(ErrorCode::InconsistentGroupProtocol), version));
     }
     let group = body.group_id.clone();
-    let command = GroupCommand::Sync(groups::call(&request, body));
+    let command = requests::Sync(groups::call(&request, body));
     let synced = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move { synced.await.unwrap_or_else(failed) }))
 }

@@ -4,7 +4,7 @@
 //! topics by id. Results are in request order; Kafka puts unknown partitions first.
 
 use highwater_broker::session::{Denied, MetadataView};
-use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -31,7 +31,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         // With nothing to commit, neither the group nor the producer is validated.
         return Ok(codec::encode(&response(&requested, || 0), version).into());
     }
-    let command = GroupCommand::CommitInTransaction(groups::call(&request, commit));
+    let command = requests::CommitInTransaction(groups::call(&request, commit));
     let committed = groups::send(&request.session, &group, command);
     Ok(Outcome::Later(Box::pin(async move {
         let message = match committed.await {

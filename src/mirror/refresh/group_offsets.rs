@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
-use highwater_coordinator::group_shard::CopiedOffset;
+use highwater_coordinator::groups::CopiedOffset;
 use highwater_env::BytePermit;
 use highwater_kafka_client::{ClientError, CommittedOffsets, Completeness, ShareOffset};
 use highwater_types::error_code::ErrorCode;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use highwater_broker::mirror::DestinationError;
-use highwater_coordinator::group_shard::CopiedOffset;
+use highwater_coordinator::groups::CopiedOffset;
 use highwater_kafka_client::Topics;
 use highwater_metadata::{Image, Topic};
 use highwater_observe::MirrorErrorCause as Cause;

@@ -55,7 +55,13 @@ async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() 
     let name = |number: usize| format!("{number:01000}");
     let init = |number| {
         let id = name(number).as_str().into();
-        let request = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
+        let request = InitProducer {
+            id,
+            timeout_ms: 60_000,
+            current: None,
+            version: 4,
+            two_phase: Default::default(),
+        };
         run.broker
             .coordinators
             .transaction_call(&name(number), TransactionCommand::InitProducer(request))
@@ -241,8 +247,13 @@ async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
     run.broker.coordinators.ensure_transaction_topic().finish().await.unwrap();
     let init = |number: usize| {
         let id = number.to_string();
-        let request =
-            InitProducer { id: id.as_str().into(), timeout_ms: 60_000, current: None, version: 4 };
+        let request = InitProducer {
+            id: id.as_str().into(),
+            timeout_ms: 60_000,
+            current: None,
+            version: 4,
+            two_phase: Default::default(),
+        };
         run.broker.coordinators.transaction_call(&id, TransactionCommand::InitProducer(request))
     };
     for reply in (0..1_100).map(init).collect::<Vec<_>>() {
@@ -259,7 +270,13 @@ async fn an_init_that_waits_for_producer_ids_never_fences_a_later_one() {
     let run = node.start();
     run.broker.coordinators.ensure_transaction_topic().finish().await.unwrap();
     let init = |id: &str| {
-        let request = InitProducer { id: id.into(), timeout_ms: 60_000, current: None, version: 4 };
+        let request = InitProducer {
+            id: id.into(),
+            timeout_ms: 60_000,
+            current: None,
+            version: 4,
+            two_phase: Default::default(),
+        };
         let reply =
             run.broker.coordinators.transaction_call(id, TransactionCommand::InitProducer(request));
         async move {

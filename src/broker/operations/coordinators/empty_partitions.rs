@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use highwater_broker_peers::router::Reach;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::GroupCommand;
@@ -46,7 +45,7 @@ impl Coordinators {
             return !has_unknown_end;
         }
         let command = GroupCommand::StartAtBeginning { group: group.clone(), partitions: empty };
-        let reply = self.group_call(Reach::Local, group.as_str(), command, Bytes::new()).await;
+        let reply = self.group_call(Reach::Local, group.as_str(), command).await;
         reply.is_ok() && !has_unknown_end
     }
 }

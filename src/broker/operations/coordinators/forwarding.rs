@@ -14,10 +14,10 @@ use highwater_broker_peers::router::Reach;
 use highwater_broker_peers::{PeerError, PeerRequest};
 use highwater_coordinator::forwarding::listings::{ListGroups, ListTransactions, Listing};
 use highwater_coordinator::forwarding::{Forwarded, VERSION};
-use highwater_coordinator::group_shard::{GroupShard, ShardCommand};
+use highwater_coordinator::groups::{GroupCommand, GroupShard};
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
-use highwater_coordinator::transactions::{TransactionRequest, TransactionShard};
+use highwater_coordinator::transactions::{TransactionCommand, TransactionShard};
 use highwater_env::{Backoff, BoxFuture, Step, off_thread};
 use highwater_observe::debug;
 use highwater_types::wire::{decode, encode, wire_structs};
@@ -312,7 +312,7 @@ impl From<CallError> for Failure {
 impl Reachable for GroupShard {
     const SUBJECT: i8 = GROUP_COMMAND;
 
-    fn call(coordinators: &Arc<Coordinators>, group: &str, command: ShardCommand) -> Reply<Self> {
+    fn call(coordinators: &Arc<Coordinators>, group: &str, command: GroupCommand) -> Reply<Self> {
         coordinators.call_group_shard(group, command)
     }
 }
@@ -323,7 +323,7 @@ impl Reachable for TransactionShard {
     fn call(
         coordinators: &Arc<Coordinators>,
         id: &str,
-        request: TransactionRequest,
+        request: TransactionCommand,
     ) -> Reply<Self> {
         coordinators.transaction_call(id, request)
     }

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use highwater_coordinator::GroupId;
-use highwater_coordinator::group_shard::GroupShard;
-use highwater_coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
+use highwater_coordinator::groups::{GroupOverview, GroupShard, requests};
 use highwater_coordinator::runtime::ShardView;
 use highwater_env::{BoxFuture, off_thread};
 use highwater_metadata::Image;
@@ -59,13 +58,13 @@ pub struct PartitionLag {
 impl Coordinators {
     /// Computes the lag of every group.
     pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
-        let results = self.group_call_each(|| GroupCommand::Overview);
+        let results = self.group_call_each(|| requests::Overview);
         let coordinators = Arc::clone(self);
         Box::pin(async move {
             let mut lags = GroupLags::default();
             let mut overviews = Vec::new();
             for result in results.await {
-                if let Ok(GroupReply::Overview(groups)) = result {
+                if let Ok(groups) = result {
                     lags.shards_active += 1;
                     overviews.extend(groups);
                 } else {
@@ -87,7 +86,7 @@ impl Coordinators {
             if let Some(summary) = shard.machine.summaries(shard.hard).find(|group| group.id == id)
             {
                 let shared = Vec::from_iter(shard.hard.share.initialized_partitions(&id));
-                *found = Some((summary.to_overview(&shard.hard.groups), shared));
+                *found = Some((summary.to_overview(shard.hard), shared));
             }
         };
         let (overview, shared) = self.fold_shards(None, find).await.0?;

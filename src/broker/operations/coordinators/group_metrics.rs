@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_config::Layers;
-use highwater_coordinator::group_shard::GroupShard;
-use highwater_coordinator::groups::{GroupOverview, GroupSummary};
+use highwater_coordinator::groups::{GroupOverview, GroupShard, GroupSummary};
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
 use highwater_coordinator::{GroupId, REDRIVE_GROUP_PREFIX};
@@ -124,7 +123,7 @@ impl Selection {
                 && !self.selected.contains_key(group.id)
             {
                 self.series_left -= series;
-                self.selected.insert(group.id.to_owned(), group.to_overview(&shard.hard.groups));
+                self.selected.insert(group.id.to_owned(), group.to_overview(shard.hard));
                 let partitions: Vec<_> =
                     shard.hard.share.initialized_partitions(group.id).collect();
                 if !partitions.is_empty() {
@@ -144,7 +143,7 @@ fn priority_and_cost(
     let mut topics = 0;
     let mut last_topic = None;
     let mut newest_ms = i64::MIN;
-    for committed in shard.hard.groups.offsets.of_group(group.id) {
+    for committed in shard.hard.offsets.of_group(group.id) {
         offsets += 1;
         topics += usize::from(last_topic.replace(committed.topic) != Some(committed.topic));
         newest_ms = newest_ms.max(committed.commit_timestamp.get());

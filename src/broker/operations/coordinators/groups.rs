@@ -3,16 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_peers::router::Reach;
 use highwater_config::{Layers, Overrides};
-use highwater_coordinator::group_shard::{
-    GroupShard, MirrorCommand, ShardCommand, ShardEffect, ShardReply,
-};
+use highwater_coordinator::Request;
 use highwater_coordinator::groups::{
-    GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, PROTECT_POSITIONS,
-    UNPACKED_GROUP_BYTES_MAX, VerifyTransaction,
+    GroupCommand, GroupEffect, GroupReply, GroupSettings, GroupShard, MirrorCommand,
+    PROTECT_POSITIONS, UNPACKED_GROUP_BYTES_MAX, VerifyTransaction, requests,
 };
 use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
 use highwater_coordinator::share::ShareGroups;
@@ -66,24 +63,25 @@ pub(super) fn start(
     parts.start(
         CoordinatorOf::Groups,
         move || {
-            let mut groups = Groups::new(Arc::clone(&settings), Arc::clone(&metrics));
-            groups.expiry.commit_refresh_ms = commit_refresh_ms;
-            groups.expiry.keeper = keeper.clone().map(|keeper| Box::new(keeper) as _);
-            if let Some(authorizer) = &authorizer {
-                let visibility = DescribableTopics(Arc::clone(authorizer));
-                groups.consumer_topics.visibility = Some(Box::new(visibility));
-            }
             let share = ShareGroups::new(Arc::clone(&share_settings) as _);
             let streams = StreamsGroups::new(
                 Arc::clone(&streams_settings) as _,
                 Arc::clone(&streams_rebalances),
             );
-            GroupShard::new(groups, share, streams)
+            let mut shard =
+                GroupShard::new(Arc::clone(&settings), Arc::clone(&metrics), share, streams);
+            shard.expiry.commit_refresh_ms = commit_refresh_ms;
+            shard.expiry.keeper = keeper.clone().map(|keeper| Box::new(keeper) as _);
+            if let Some(authorizer) = &authorizer {
+                let visibility = DescribableTopics(Arc::clone(authorizer));
+                shard.consumer_topics.visibility = Some(Box::new(visibility));
+            }
+            shard
         },
         |coordinators, shard, effect| match effect {
-            ShardEffect::Groups(effect) => coordinators.run_group_effect(shard, effect),
+            GroupEffect::VerifyTransaction(request) => coordinators.verify_commit(shard, request),
             // Detached: the task ends when it has delivered the result.
-            ShardEffect::Share(change) => {
+            GroupEffect::ChangeShareState(change) => {
                 drop(env::spawn(coordinators.change_share_state(shard, change)))
             }
         },
@@ -102,20 +100,16 @@ impl Coordinators {
         reach: Reach,
         group: &str,
         command: GroupCommand,
-        caller: Bytes,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        let command = ShardCommand::Groups { command, caller };
-        let reply = self.call_with::<GroupShard>(reach, group, command);
-        Box::pin(async move { reply.await.map(group_reply) })
+        self.call_with::<GroupShard>(reach, group, command)
     }
 
     pub(super) fn call_group_shard(
         self: &Arc<Self>,
         group: &str,
-        command: ShardCommand,
-    ) -> BoxFuture<Result<ShardReply, CoordinatorError>> {
-        let may_use_offsets =
-            matches!(command, ShardCommand::Groups { .. } | ShardCommand::Mirror(_));
+        command: GroupCommand,
+    ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
+        let may_use_offsets = !matches!(command, GroupCommand::Share(_) | GroupCommand::Streams(_));
         if !may_use_offsets || self.offset_rewind.borrow().is_done() {
             return self.call_shard_of::<GroupShard>(group, command);
         }
@@ -135,30 +129,28 @@ impl Coordinators {
         group: &str,
         command: MirrorCommand,
     ) -> Result<Result<(), ErrorCode>, CoordinatorError> {
-        match self.call_group_shard(group, ShardCommand::Mirror(command)).await? {
-            ShardReply::Mirror(result) => Ok(result),
-            other => unreachable!("{other:?} does not respond to a command of the mirror"),
-        }
+        let reply = self.call_group_shard(group, GroupCommand::Mirror(command)).await?;
+        Ok(requests::Mirror::response(reply))
     }
 
     /// Sends a command of the mirror to every group shard that has a log. Returns false if one has
     /// refused it.
     pub async fn mirror_call_each(&self, command: MirrorCommand) -> Result<bool, CoordinatorError> {
-        let replies =
-            self.call_each_shard_of::<GroupShard>(|| ShardCommand::Mirror(command.clone()));
-        let accepts =
-            |all, reply: Result<_, _>| Ok(matches!(reply?, ShardReply::Mirror(Ok(()))) && all);
-        replies.await.into_iter().try_fold(true, accepts)
+        let mut is_accepted = true;
+        for result in self.group_call_each(|| requests::Mirror(command.clone())).await {
+            is_accepted &= result?.is_ok();
+        }
+        Ok(is_accepted)
     }
 
     /// Sends a command to every group shard that has a log. Returns the responses in shard order.
-    pub fn group_call_each(
+    pub fn group_call_each<R: Request<GroupCommand>>(
         &self,
-        command: impl Fn() -> GroupCommand,
-    ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
-        let replies = self.call_each_shard_of::<GroupShard>(|| command().into());
+        request: impl Fn() -> R,
+    ) -> BoxFuture<Vec<Result<R::Response, CoordinatorError>>> {
+        let replies = self.call_each_shard_of::<GroupShard>(|| request().into());
         Box::pin(
-            async move { replies.await.into_iter().map(|reply| reply.map(group_reply)).collect() },
+            async move { replies.await.into_iter().map(|reply| reply.map(R::response)).collect() },
         )
     }
 
@@ -169,11 +161,9 @@ impl Coordinators {
         shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
     }
 
-    /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
-    /// coordinator.
-    fn run_group_effect(self: Arc<Self>, shard: ShardRef, effect: GroupEffect) {
-        let GroupEffect::VerifyTransaction(requested) = effect;
-        let VerifyTransaction { errand: effect, transactional_id, producer, version } = requested;
+    /// Verifies a transactional offset commit with the transaction coordinator.
+    fn verify_commit(self: Arc<Self>, shard: ShardRef, request: VerifyTransaction) {
+        let VerifyTransaction { effect_id, transactional_id, producer, version } = request;
         let offsets_partition = TopicPartition {
             topic: TopicName::new(CONSUMER_OFFSETS)
                 .expect("the name of the internal topic is valid"),
@@ -191,9 +181,9 @@ impl Coordinators {
             let result = self.verify_transaction(partitions).await;
             let producer = producer.id;
             let verified =
-                GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
+                GroupCommand::TransactionVerified { effect_id, producer, verdict: result };
             // A shard that was unloaded in the meantime no longer has the pending request.
-            let _ = self.groups.call_in(shard, verified.into()).await;
+            let _ = self.groups.call_in(shard, verified).await;
         }));
     }
 
@@ -238,17 +228,5 @@ impl Coordinators {
     /// does not exist yet.
     pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
         self.shard_of::<GroupShard>(group)
-    }
-}
-
-fn group_reply(reply: ShardReply) -> GroupReply {
-    match reply {
-        ShardReply::Groups(reply) => reply,
-        other @ (ShardReply::Share(_)
-        | ShardReply::Streams(_)
-        | ShardReply::RewindOffsets
-        | ShardReply::Mirror(_)) => {
-            unreachable!("{other:?} does not respond to a group command")
-        }
     }
 }

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::Lookup;
-use highwater_coordinator::group_shard::{GroupShard, RecoveredEnds, ShardCommand};
+use highwater_coordinator::groups::{GroupCommand, GroupShard, RecoveredEnds};
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_env::{self as env, Backoff, off_thread};
@@ -78,7 +78,7 @@ impl Coordinators {
         let mut backoff = RETRY_BACKOFF;
         loop {
             let rewind = |shard: &PartitionIndex| {
-                self.groups.call(*shard, ShardCommand::RewindOffsets(Arc::clone(ends)))
+                self.groups.call(*shard, GroupCommand::RewindOffsets(Arc::clone(ends)))
             };
             let mut results = join_all(missing.iter().map(rewind)).await.into_iter();
             // The shard has reported the cause.

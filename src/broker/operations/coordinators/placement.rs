@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::runtime::ShardRef;
 use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions::TransactionShard;

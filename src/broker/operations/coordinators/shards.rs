@@ -34,7 +34,7 @@ impl CoordinatorParts {
         self,
         coordinates: CoordinatorOf,
         machine: impl Fn() -> M + Send + Sync + 'static,
-        run_effect: fn(Arc<Coordinators>, ShardRef, M::Errand),
+        run_effect: fn(Arc<Coordinators>, ShardRef, M::Effect),
     ) -> Arc<Coordinator<M>> {
         let Self { context, memory, coordinators } = self;
         let metadata = Arc::clone(&context.metadata);

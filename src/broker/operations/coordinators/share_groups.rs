@@ -7,17 +7,16 @@ use std::time::Duration;
 use highwater_broker_peers::router::Reach;
 use highwater_config::BrokerSettings;
 use highwater_config::share::ShareSettings;
-use highwater_coordinator::GroupId;
-use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
-use highwater_coordinator::groups::PROTECT_POSITIONS;
+use highwater_coordinator::groups::{GroupCommand, PROTECT_POSITIONS, requests};
 use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_coordinator::share::{
-    MembershipSettings, ShareGroupCommand, ShareGroupError, ShareGroupReply, ShareSettingsSource,
-    StateChange, StateChanges, TopicIdPartition,
+    MembershipSettings, ShareGroupCommand, ShareGroupError, ShareSettingsSource, StateChange,
+    StateChanges, TopicIdPartition,
 };
 use highwater_coordinator::share_state::{
     DeliveryState, SharePartitionKey, ShareState, ShareStates,
 };
+use highwater_coordinator::{GroupId, Request};
 use highwater_env::{BoxFuture, Step};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_observe::warn;
@@ -86,19 +85,15 @@ impl Coordinators {
     }
 
     /// Sends a command to the shard of its group; see [`Self::call_with`].
-    pub fn share_group_call(
+    pub fn share_group_call<R: Request<ShareGroupCommand>>(
         self: &Arc<Self>,
         reach: Reach,
-        command: ShareGroupCommand,
-    ) -> BoxFuture<Result<ShareGroupReply, CoordinatorError>> {
+        request: R,
+    ) -> BoxFuture<Result<R::Response, CoordinatorError>> {
+        let command: ShareGroupCommand = request.into();
         let group = command.group_id().to_owned();
-        let reply = self.call_with::<GroupShard>(reach, &group, ShardCommand::Share(command));
-        Box::pin(async move {
-            match reply.await? {
-                ShardReply::Share(reply) => Ok(reply),
-                other => unreachable!("{other:?} does not respond to a share group command"),
-            }
-        })
+        let reply = self.group_call(reach, &group, GroupCommand::Share(command));
+        Box::pin(async move { Ok(R::response(requests::Share::response(reply.await?))) })
     }
 
     /// Returns the state of each partition without its batches, or `None` if it has none.
@@ -138,7 +133,7 @@ impl Coordinators {
                 operation,
                 result: result.clone(),
             };
-            match self.groups.call_in(shard, ShardCommand::Share(changed)).await {
+            match self.groups.call_in(shard, GroupCommand::Share(changed)).await {
                 Err(CallError::Overloaded) => self.env.clock.sleep(MAILBOX_BACKOFF).await,
                 // After any other error the shard is reloaded, and resumes from its records.
                 _ => return,

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use highwater_broker_peers::router::Reach;
 use highwater_config::BrokerSettings;
 use highwater_config::streams::StreamsSettings;
-use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
-use highwater_coordinator::streams::{StreamsCommand, StreamsReply, StreamsSettingsSource};
+use highwater_coordinator::Request;
+use highwater_coordinator::groups::{GroupCommand, requests};
+use highwater_coordinator::streams::{StreamsCommand, StreamsSettingsSource};
 use highwater_env::BoxFuture;
 use highwater_metadata::{ConfigResource, Image};
 
@@ -30,18 +31,14 @@ impl Coordinators {
     }
 
     /// Sends a command to the shard of its group; see [`Self::call_with`].
-    pub fn streams_group_call(
+    pub fn streams_group_call<R: Request<StreamsCommand>>(
         self: &Arc<Self>,
         reach: Reach,
-        command: StreamsCommand,
-    ) -> BoxFuture<Result<StreamsReply, CoordinatorError>> {
+        request: R,
+    ) -> BoxFuture<Result<R::Response, CoordinatorError>> {
+        let command: StreamsCommand = request.into();
         let group = command.group_id().to_owned();
-        let reply = self.call_with::<GroupShard>(reach, &group, ShardCommand::Streams(command));
-        Box::pin(async move {
-            match reply.await? {
-                ShardReply::Streams(reply) => Ok(*reply),
-                other => unreachable!("{other:?} does not respond to a streams group command"),
-            }
-        })
+        let reply = self.group_call(reach, &group, GroupCommand::Streams(command));
+        Box::pin(async move { Ok(R::response(*requests::Streams::response(reply.await?))) })
     }
 }

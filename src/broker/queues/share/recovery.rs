@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_broker_partitions::delivery_context::Recovering;
 use highwater_broker_partitions::internal_topics::SHARE_GROUP_STATE;
 use highwater_broker_partitions::partition::{Hold, HoldReason};
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::share::TopicIdPartition;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};

@@ -6,6 +6,7 @@ pub(super) mod share;
 pub(super) mod streams;
 
 use highwater_broker_operations::coordinators::regex_rights;
+use highwater_coordinator::Request;
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_coordinator::runtime::CallError;
@@ -36,12 +37,21 @@ impl Session {
         self.broker().group_coordinator(group)
     }
 
-    /// Sends `command` to the coordinator of `group`. A Kafka client's command is queued before
+    /// Sends `request` to the coordinator of `group`. A Kafka client's command is queued before
     /// this returns (unless `__consumer_offsets` must be created first), so they stay in order.
-    pub fn group_request(
+    pub fn group_request<R: Request<GroupCommand>>(
         &self,
         group: &str,
-        command: GroupCommand,
+        request: R,
+    ) -> Result<BoxFuture<Result<R::Response, CoordinatorError>>, GroupRequestError> {
+        let reply = self.send_to_group(group, request.into())?;
+        Ok(Box::pin(async move { reply.await.map(R::response) }))
+    }
+
+    fn send_to_group(
+        &self,
+        group: &str,
+        mut command: GroupCommand,
     ) -> Result<BoxFuture<Result<GroupReply, CoordinatorError>>, GroupRequestError> {
         self.authorize_command(group, &command).map_err(GroupRequestError::Denied)?;
         if needs_consumer_protocol(&command)
@@ -52,13 +62,15 @@ impl Session {
         if group.is_empty() && needs_group_id(&command) {
             return Err(GroupRequestError::EmptyGroupId);
         }
-        let subject = self.subject().filter(|_| command.needs_caller());
-        let caller = subject.map(|subject| regex_rights::encode_caller(&subject.identity));
+        if let Some(caller) = command.caller_mut() {
+            let identity =
+                self.subject().map(|subject| regex_rights::encode_caller(&subject.identity));
+            *caller = identity.unwrap_or_default();
+        }
         let change = audit::group_change(&command);
-        let caller = caller.unwrap_or_default();
         let awaited = self.awaited_partitions(&command);
         let first_commit = self.first_commit(group, &command);
-        let reply = self.broker().coordinators.group_call(self.reach(), group, command, caller);
+        let reply = self.broker().coordinators.group_call(self.reach(), group, command);
         if let Some(first_commit) = first_commit {
             return Ok(Box::pin(async move {
                 let reply = reply.await?;
@@ -116,11 +128,16 @@ impl Session {
             | Command::DescribeClassic { .. }
             | Command::DescribeConsumer(_) => on_group(Operation::Describe),
             Command::DeleteOffsets(_) | Command::DeleteGroup(_) => on_group(Operation::Delete),
+            // Clients reach share and streams groups through the methods of `share` and `streams`.
             Command::TransactionVerified { .. }
             | Command::EndTransaction(_)
             | Command::StartAtBeginning { .. }
             | Command::List { .. }
-            | Command::Overview => self.authorize(Operation::ClusterAction, Resource::CLUSTER),
+            | Command::Overview
+            | Command::RewindOffsets(_)
+            | Command::Mirror(_)
+            | Command::Share(_)
+            | Command::Streams(_) => self.authorize(Operation::ClusterAction, Resource::CLUSTER),
         }
     }
 

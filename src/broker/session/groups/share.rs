@@ -1,10 +1,10 @@
 //! Requests about share groups (KIP-932): membership, and the administration of their offsets.
 
 use highwater_broker_operations::coordinators::SharePosition;
-use highwater_coordinator::GroupId;
 use highwater_coordinator::share::{
-    ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
+    ShareGroupCommand, ShareGroupError, TopicIdPartition, requests,
 };
+use highwater_coordinator::{GroupId, Request};
 use highwater_log::Isolation;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
@@ -66,12 +66,22 @@ impl Session {
     }
 
     /// Sends a heartbeat or describes a group. The command is queued before this returns.
-    pub fn share_group_request(
+    pub fn share_group_request<R: Request<ShareGroupCommand>>(
         &self,
-        command: ShareGroupCommand,
-    ) -> Result<Pending<ShareGroupReply>, ShareGroupRequestError> {
+        request: R,
+    ) -> Result<Pending<R::Response>, ShareGroupRequestError> {
+        let command = request.into();
+        self.authorize_share_command(&command)?;
+        let reply = self.broker().coordinators.share_group_call(self.reach(), command);
+        Ok(Box::pin(async move { Ok(R::response(reply.await?)) }))
+    }
+
+    fn authorize_share_command(
+        &self,
+        command: &ShareGroupCommand,
+    ) -> Result<(), ShareGroupRequestError> {
         let group = command.group_id();
-        match &command {
+        match command {
             ShareGroupCommand::Heartbeat(_) => {
                 self.authorize_share_group(Operation::Read, group)?
             }
@@ -81,7 +91,8 @@ impl Session {
             }
             // Callers reach these through the methods below, which also check the topics.
             ShareGroupCommand::ListPartitions(_)
-            | ShareGroupCommand::Administer(..)
+            | ShareGroupCommand::ResetOffsets { .. }
+            | ShareGroupCommand::DeleteOffsets { .. }
             | ShareGroupCommand::StateChanged { .. } => {
                 self.authorize(Operation::ClusterAction, Resource::CLUSTER)?;
             }
@@ -89,7 +100,7 @@ impl Session {
         for topic in command.subscribed_topics() {
             self.authorize(Operation::Describe, Resource::topic(topic))?;
         }
-        Ok(self.send_to_share_group(command))
+        Ok(())
     }
 
     pub fn share_group_for_describe(
@@ -125,13 +136,12 @@ impl Session {
             let name = topic_name(&metadata, id.topic);
             format!("{name}-{}={}", id.partition, offset.unwrap_or(Offset::NONE))
         }));
-        let reset = ShareAdministration::ResetOffsets(accepted);
-        let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), reset));
+        let reset = requests::ResetOffsets { group: group.into(), offsets: accepted };
+        let reply = self.send_to_share_group(reset);
         let session = self.clone();
         let group = group.to_owned();
         Ok(Box::pin(async move {
-            let ShareGroupReply::OffsetsReset(result) = reply.await? else { mismatched_reply() };
-            result?;
+            reply.await??;
             if outcomes.iter().any(Result::is_ok) {
                 session.audit_with("reset offsets of a share group", group, details);
             }
@@ -154,13 +164,13 @@ impl Session {
             topic.map(|topic| topic.id).ok_or(ShareOffsetError::UnknownPartition)
         });
         let found: Outcomes<TopicId> = found.collect();
-        let delete = ShareAdministration::DeleteOffsets(found.iter().flatten().copied().collect());
-        let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), delete));
+        let topics = found.iter().flatten().copied().collect();
+        let delete = requests::DeleteOffsets { group: group.into(), topics };
+        let reply = self.send_to_share_group(delete);
         let session = self.clone();
         let group = group.to_owned();
         Ok(Box::pin(async move {
-            let ShareGroupReply::OffsetsDeleted(deleted) = reply.await? else { mismatched_reply() };
-            let deleted = deleted?;
+            let deleted = reply.await??;
             if !deleted.is_empty() {
                 let topics = deleted.iter().map(|id| topic_name(&metadata, *id).to_owned());
                 let details = list_partitions(topics);
@@ -183,8 +193,11 @@ impl Session {
         Ok(self.authorize(operation, Resource::group(group))?)
     }
 
-    fn send_to_share_group(&self, command: ShareGroupCommand) -> Pending<ShareGroupReply> {
-        let reply = self.broker().coordinators.share_group_call(self.reach(), command);
+    fn send_to_share_group<R: Request<ShareGroupCommand>>(
+        &self,
+        request: R,
+    ) -> Pending<R::Response> {
+        let reply = self.broker().coordinators.share_group_call(self.reach(), request);
         Box::pin(async move { Ok(reply.await?) })
     }
 }
@@ -235,11 +248,8 @@ impl DescribableShareGroup {
 
     /// The partitions that the group has state for, by topic name, without hidden topics.
     pub async fn select_all(&self) -> Result<Vec<DescribablePartitions>, ShareGroupRequestError> {
-        let listed = ShareGroupCommand::ListPartitions(self.id.clone());
-        let ShareGroupReply::Partitions(all) = self.session.send_to_share_group(listed).await?
-        else {
-            mismatched_reply()
-        };
+        let all =
+            self.session.send_to_share_group(requests::ListPartitions(self.id.clone())).await?;
         let metadata = self.session.metadata();
         let topics = all.chunk_by(|a, b| a.topic == b.topic).filter_map(|chunk| {
             let topic = metadata.topic_for_describe(TopicRef::Id(chunk[0].topic))?;
@@ -324,10 +334,6 @@ impl DescribableShareGroup {
 
 fn require_id(group: &str) -> Result<(), ShareGroupRequestError> {
     if group.is_empty() { Err(ShareGroupRequestError::EmptyGroupId) } else { Ok(()) }
-}
-
-fn mismatched_reply() -> ! {
-    unreachable!("the group coordinator's reply matches the command")
 }
 
 fn topic_name(metadata: &MetadataView, id: TopicId) -> &str {

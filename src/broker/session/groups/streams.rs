@@ -10,7 +10,7 @@ use highwater_coordinator::streams::messages::{
     Topology,
 };
 use highwater_coordinator::streams::{
-    EARLY_HEARTBEAT_MS, HeartbeatReply, InvalidTopology, StreamsCommand, StreamsReply,
+    EARLY_HEARTBEAT_MS, HeartbeatReply, InvalidTopology, requests,
 };
 use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
@@ -57,8 +57,7 @@ impl Session {
         let reply = self.send_streams_heartbeat(call);
         let session = self.clone();
         Ok(Box::pin(async move {
-            let StreamsReply::Heartbeat(reply) = reply.await? else { mismatched_reply() };
-            let HeartbeatReply { mut response, missing_topics } = reply;
+            let HeartbeatReply { mut response, missing_topics } = reply.await?;
             if !missing_topics.is_empty() {
                 match off_thread(move || session.create_internal_topics(&missing_topics)).await {
                     Ok(()) => {
@@ -74,29 +73,26 @@ impl Session {
 
     /// A member with an outdated topology would learn the topics of the group's, so it needs the
     /// rights on those too.
-    fn send_streams_heartbeat(&self, call: Call<HeartbeatRequest>) -> Pending<StreamsReply> {
+    fn send_streams_heartbeat(&self, call: Call<HeartbeatRequest>) -> Pending<HeartbeatReply> {
         let coordinators = Arc::clone(&self.broker().coordinators);
         let reach = self.reach();
         let epoch = call.request.topology.as_ref().map(|topology| topology.epoch);
         let Some(epoch) = epoch.filter(|_| self.subject().is_some()) else {
-            let reply =
-                coordinators.streams_group_call(reach, StreamsCommand::Heartbeat(Box::new(call)));
+            let reply = coordinators.streams_group_call(reach, requests::Heartbeat(Box::new(call)));
             return Box::pin(async move { Ok(reply.await?) });
         };
-        let describe = StreamsCommand::Describe(call.request.group_id.as_str().into());
+        let describe = requests::Describe(call.request.group_id.as_str().into());
         let described = coordinators.streams_group_call(reach, describe);
         let session = self.clone();
         Box::pin(async move {
-            let StreamsReply::Describe(group) = described.await? else { mismatched_reply() };
+            let group = described.await?;
             if group.topology.as_ref().is_some_and(|topology| epoch < topology.epoch) {
                 let mut topics = group.subtopologies().flat_map(|subtopology| subtopology.topics());
                 topics.try_for_each(|topic| {
                     session.authorize(Operation::Describe, Resource::topic(topic))
                 })?;
             }
-            Ok(coordinators
-                .streams_group_call(reach, StreamsCommand::Heartbeat(Box::new(call)))
-                .await?)
+            Ok(coordinators.streams_group_call(reach, requests::Heartbeat(Box::new(call))).await?)
         })
     }
 
@@ -109,11 +105,11 @@ impl Session {
         if group.is_empty() {
             return Err(StreamsRequestError::EmptyGroupId);
         }
-        let command = StreamsCommand::Describe(group.into());
+        let command = requests::Describe(group.into());
         let reply = self.broker().coordinators.streams_group_call(self.reach(), command);
         let session = self.clone();
         Ok(Box::pin(async move {
-            let StreamsReply::Describe(group) = reply.await? else { mismatched_reply() };
+            let group = reply.await?;
             let is_visible =
                 |topic: &String| session.allows(Operation::Describe, Resource::topic(topic));
             let are_visible =
@@ -218,8 +214,4 @@ fn explain_missing_topics(response: &mut HeartbeatResponse, cause: &str) {
     for status in response.status.iter_mut().flatten().filter(|status| status.code == code as i8) {
         *status = Status::new(code, format!("{}; {cause}", status.detail));
     }
-}
-
-fn mismatched_reply() -> ! {
-    unreachable!("the group coordinator's reply matches the command")
 }

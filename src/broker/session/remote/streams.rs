@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use highwater_broker_operations::data::produce::CallRegistry;
 use highwater_broker_peers::{PeerError, PeerStream};
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_types::{BrokerId, LeaderEpoch};
 use tokio::sync::watch;
 

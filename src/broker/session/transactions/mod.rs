@@ -5,15 +5,16 @@
 
 pub(super) mod two_phase;
 
+use std::convert::identity;
 use std::future::ready;
 
-use highwater_coordinator::TransactionalId;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
 use highwater_coordinator::runtime::CallError;
 use highwater_coordinator::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
-    TransactionReply, TransactionRequest, TransactionShard, TwoPhase,
+    TransactionShard, requests,
 };
+use highwater_coordinator::{Request, TransactionalId};
 use highwater_log::ActiveProducer;
 use highwater_metadata::MetadataError;
 use highwater_observe::error;
@@ -162,26 +163,15 @@ impl Session {
         &self,
         init: InitProducer,
     ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
-        self.init_producer_with(init, TwoPhase::default())
-    }
-
-    /// The caller has checked that `two_phase` is permitted.
-    pub(super) fn init_producer_with(
-        &self,
-        init: InitProducer,
-        two_phase: TwoPhase,
-    ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
+        if let Err(error) = self.check_two_phase(init.id.as_str(), init.two_phase) {
+            return Step::Now(Err(error));
+        }
         if let Err(denied) = self.authorize_producer(Some(init.id.as_str())) {
             return Step::Now(Err(TransactionRequestError::Denied(denied)));
         }
         let has_producer_id = self.broker().coordinators.has_producer_id();
         let id = init.id.clone();
-        let request =
-            TransactionRequest { command: TransactionCommand::InitProducer(init), two_phase };
-        let result = self.send(&id, request, |reply| match reply {
-            TransactionReply::InitProducer(result) => result,
-            other => mismatched(&other),
-        });
+        let result = self.send(&id, requests::InitProducer(init), identity);
         if has_producer_id {
             return Step::Later(result);
         }
@@ -194,12 +184,7 @@ impl Session {
         partitions: TxnPartitions,
     ) -> BoxFuture<TransactionRequestResult<()>> {
         let id = partitions.id.clone();
-        self.send(&id, TransactionCommand::AddPartitions(partitions.into_command()), |reply| {
-            match reply {
-                TransactionReply::AddPartitions(result) => result,
-                other => mismatched(&other),
-            }
-        })
+        self.send(&id, requests::AddPartitions(partitions.into_command()), identity)
     }
 
     /// Checks for each partition that it is part of the transaction (KIP-890).
@@ -208,12 +193,7 @@ impl Session {
         partitions: TxnPartitions,
     ) -> BoxFuture<TransactionRequestResult<Vec<Result<(), TransactionError>>>> {
         let id = partitions.id.clone();
-        self.send(&id, TransactionCommand::VerifyPartitions(partitions.into_command()), |reply| {
-            match reply {
-                TransactionReply::VerifyPartitions(results) => Ok(results),
-                other => mismatched(&other),
-            }
-        })
+        self.send(&id, requests::VerifyPartitions(partitions.into_command()), Ok)
     }
 
     /// Adds the partition of `__consumer_offsets` that stores `group` to a transaction. If the
@@ -245,10 +225,7 @@ impl Session {
     /// Commits or aborts a transaction, and returns the producer id and epoch for the next one.
     pub fn end_txn(&self, end: End) -> BoxFuture<TransactionRequestResult<ProducerIdAndEpoch>> {
         let id = end.id.clone();
-        self.send(&id, TransactionCommand::End(end), |reply| match reply {
-            TransactionReply::End(result) => result,
-            other => mismatched(&other),
-        })
+        self.send(&id, requests::End(end), identity)
     }
 
     /// Omits the topics that the caller may not describe.
@@ -257,11 +234,7 @@ impl Session {
         id: &str,
     ) -> BoxFuture<TransactionRequestResult<TransactionDescription>> {
         let id = TransactionalId::new(id);
-        let described =
-            self.send(&id, TransactionCommand::Describe(id.clone()), |reply| match reply {
-                TransactionReply::Describe(result) => result,
-                other => mismatched(&other),
-            });
+        let described = self.send(&id, requests::Describe(id.clone()), identity);
         let session = self.clone();
         Box::pin(async move {
             let mut described = described.await?;
@@ -367,15 +340,15 @@ impl Session {
         self.authorize_txn(id, requester)
     }
 
-    /// Routes `request` to the coordinator of `id`. `extract` takes the result out of the reply.
-    fn send<T: Send + 'static>(
+    /// Routes `request` to the coordinator of `id`. `to_result` finds the error in its response.
+    fn send<R: Request<TransactionCommand>, T: Send + 'static>(
         &self,
         id: &TransactionalId,
-        request: impl Into<TransactionRequest>,
-        extract: fn(TransactionReply) -> Result<T, TransactionError>,
+        request: R,
+        to_result: fn(R::Response) -> Result<T, TransactionError>,
     ) -> BoxFuture<TransactionRequestResult<T>> {
-        let request = request.into();
-        if let Err(denied) = self.authorize_txn_command(id.as_str(), &request.command) {
+        let command = request.into();
+        if let Err(denied) = self.authorize_txn_command(id.as_str(), &command) {
             return Box::pin(ready(Err(TransactionRequestError::Denied(denied))));
         }
         if id.as_str().is_empty() {
@@ -385,10 +358,11 @@ impl Session {
             return Box::pin(ready(Err(TransactionRequestError::NotCoordinator)));
         }
         let coordinators = &self.broker().coordinators;
-        let reply = coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), request);
-        Box::pin(
-            async move { Ok(extract(reply.await.map_err(TransactionRequestError::Unavailable)?)?) },
-        )
+        let reply = coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), command);
+        Box::pin(async move {
+            let reply = reply.await.map_err(TransactionRequestError::Unavailable)?;
+            Ok(to_result(R::response(reply))?)
+        })
     }
 }
 
@@ -401,8 +375,4 @@ impl From<TransactionError> for TransactionRequestError {
 fn no_producer_ids(error: MetadataError) -> TransactionRequestError {
     error!(%error, "failed to allocate a block of producer ids; the producer must retry");
     TransactionError::NotAvailable.into()
-}
-
-pub(super) fn mismatched(reply: &TransactionReply) -> ! {
-    unreachable!("the transaction coordinator's reply does not match the command: {reply:?}")
 }

@@ -1,14 +1,12 @@
 //! InitProducerId with the options of two-phase commit (KIP-939).
 
-use highwater_coordinator::TransactionalId;
 use highwater_coordinator::transactions::{
-    InitProducer, TransactionCommand, TransactionReply, TransactionShard, TransactionState,
-    TwoPhase,
+    InitProducer, TransactionCommand, TransactionShard, TransactionState, TwoPhase, requests,
 };
+use highwater_coordinator::{Request, TransactionalId};
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::ProducerIdAndEpoch;
 
-use super::mismatched;
 use crate::Step;
 use crate::session::{Denied, Session, TransactionRequestError, TransactionRequestResult};
 
@@ -31,18 +29,15 @@ impl Session {
         self.broker().settings.serves_unstable_versions()
     }
 
-    /// Like [`Self::init_transactional_producer`].
+    /// Like [`Self::init_transactional_producer`], and also returns the transaction that is kept.
     pub fn init_two_phase_producer(
         &self,
         init: InitProducer,
-        options: TwoPhase,
     ) -> Step<TransactionRequestResult<InitializedProducer>> {
-        if let Err(error) = self.check_two_phase(init.id.as_str(), options) {
-            return Step::Now(Err(error));
-        }
         let id = init.id.clone();
-        let step = self.init_producer_with(init, options);
-        if !options.keeps_prepared {
+        let keeps_prepared = init.two_phase.keeps_prepared;
+        let step = self.init_transactional_producer(init);
+        if !keeps_prepared {
             return step.map(|result| result.map(Into::into));
         }
         let session = self.clone();
@@ -55,7 +50,11 @@ impl Session {
     }
 
     /// The order of the checks and their errors are Kafka's.
-    fn check_two_phase(&self, id: &str, options: TwoPhase) -> TransactionRequestResult<()> {
+    pub(super) fn check_two_phase(
+        &self,
+        id: &str,
+        options: TwoPhase,
+    ) -> TransactionRequestResult<()> {
         if options == TwoPhase::default() {
             return Ok(());
         }
@@ -81,14 +80,12 @@ impl Session {
         id: TransactionalId,
         producer: ProducerIdAndEpoch,
     ) -> TransactionRequestResult<InitializedProducer> {
-        let describe = TransactionCommand::Describe(id.clone()).into();
+        let describe = TransactionCommand::Describe(id.clone());
         let coordinators = &self.broker().coordinators;
         let reply =
             coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), describe).await;
-        let described = match reply.map_err(TransactionRequestError::Unavailable)? {
-            TransactionReply::Describe(described) => described.ok(),
-            other => mismatched(&other),
-        };
+        let reply = reply.map_err(TransactionRequestError::Unavailable)?;
+        let described = requests::Describe::response(reply).ok();
         let ongoing =
             described.filter(|transaction| transaction.state == TransactionState::Ongoing);
         Ok(InitializedProducer {

@@ -9,7 +9,7 @@ use highwater_broker::{Broker, LogStartCorrection, Lookup, SHARE_GROUP_STATE};
 use highwater_cli_base::CommandError;
 use highwater_config::mirror::is_read_only;
 use highwater_config::{BrokerSettings, Delivery, Overrides};
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::transactions::TransactionShard;
 use highwater_env::{Change, Env, FileSystem, Overlay};

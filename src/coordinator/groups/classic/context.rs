@@ -9,7 +9,7 @@ use highwater_types::error_code::ErrorCode;
 use super::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, State};
 use super::member::{Awaiting, Member};
 use super::{records, responses};
-use crate::groups::{ClassicTimer, GroupSettings, GroupTimer, GroupTurn, Groups};
+use crate::groups::{ClassicTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// A classic group together with the current turn, the settings and the metrics.
@@ -87,7 +87,11 @@ impl GroupContext<'_, '_> {
 
 /// Fails the pending JoinGroup and SyncGroup requests, as Kafka does before it finds that it cannot
 /// convert a member.
-pub(crate) fn interrupt_rebalance(shard: &mut Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
+pub(crate) fn interrupt_rebalance(
+    shard: &mut GroupShard,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+) {
     if let Some(mut context) = super::find(shard, turn, group.as_str()) {
         context.fail_all_awaited(ErrorCode::RebalanceInProgress);
     }
@@ -97,7 +101,7 @@ pub(crate) fn interrupt_rebalance(shard: &mut Groups, turn: &mut GroupTurn<'_>, 
 /// requests fail with `REBALANCE_IN_PROGRESS`, timers are cancelled and the tombstone is written.
 /// Returns the group with its members intact, or `None` if it does not exist.
 pub(crate) fn remove_for_upgrade(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Option<ClassicGroup> {
@@ -112,7 +116,7 @@ pub(crate) fn remove_for_upgrade(
 /// group is `Stable` in `generation`, members keep their assignments, their sessions start, and the
 /// group's record is written.
 pub(crate) fn create_from_downgrade(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
     generation: i32,
@@ -139,7 +143,7 @@ pub(crate) fn create_from_downgrade(
 
 /// Triggers a rebalance, for example after a downgrade in which a member left.
 pub(crate) fn rebalance(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     reason: &str,

@@ -53,7 +53,7 @@ use kafka_protocol::messages::{
 use self::context::GroupContext;
 use self::group::ClassicGroup;
 use self::join::JoinRequest;
-use super::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
+use super::{Call, ClassicTimer, GroupReply, GroupShard, GroupTurn};
 use crate::GroupId;
 use crate::machine::Token;
 pub(super) use context::{
@@ -69,7 +69,7 @@ pub(super) use responses::describe;
 /// Handles JoinGroup for a group that is not a consumer group. The response may be sent in a later
 /// turn.
 pub(super) fn join(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<JoinGroupRequest>,
     token: Token,
@@ -88,13 +88,13 @@ pub(super) fn join(
 }
 
 /// True if the request would create a classic group where there is none.
-pub(super) fn would_create_group(shard: &Groups, request: &JoinGroupRequest) -> bool {
+pub(super) fn would_create_group(shard: &GroupShard, request: &JoinGroupRequest) -> bool {
     request.member_id.is_empty() && validate_join(shard, request).is_ok()
 }
 
 /// Handles SyncGroup. The response may be sent in a later turn.
 pub(super) fn sync(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<SyncGroupRequest>,
     token: Token,
@@ -106,7 +106,7 @@ pub(super) fn sync(
 }
 
 pub(super) fn heartbeat(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<HeartbeatRequest>,
     token: Token,
@@ -117,7 +117,7 @@ pub(super) fn heartbeat(
 }
 
 pub(super) fn leave(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<LeaveGroupRequest>,
     token: Token,
@@ -135,7 +135,7 @@ pub(super) fn leave(
 
 /// Handles an expired timer of a classic group.
 pub(super) fn expired(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     timer: ClassicTimer,
@@ -149,7 +149,7 @@ pub(super) fn expired(
     }
 }
 
-fn validate_join(shard: &Groups, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+fn validate_join(shard: &GroupShard, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     let settings = &shard.settings;
     let allowed = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
     if request.group_id.is_empty() {
@@ -163,7 +163,7 @@ fn validate_join(shard: &Groups, request: &JoinGroupRequest) -> Result<(), Error
 
 /// Creates the group when a member without an id joins, and writes its record immediately.
 fn create_if_first(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
     request: &JoinRequest,
@@ -196,7 +196,7 @@ fn reject_unknown_group(turn: &mut GroupTurn<'_>, id: &GroupId, request: &JoinRe
 
 /// Finds the group of a member's request. An unknown group is reported as `UNKNOWN_MEMBER_ID`.
 fn find_for_member<'s, 't>(
-    shard: &'s mut Groups,
+    shard: &'s mut GroupShard,
     turn: &'s mut GroupTurn<'t>,
     group: &str,
 ) -> Result<GroupContext<'s, 't>, ErrorCode> {
@@ -207,7 +207,7 @@ fn find_for_member<'s, 't>(
 }
 
 fn find<'s, 't>(
-    shard: &'s mut Groups,
+    shard: &'s mut GroupShard,
     turn: &'s mut GroupTurn<'t>,
     group: &str,
 ) -> Option<GroupContext<'s, 't>> {

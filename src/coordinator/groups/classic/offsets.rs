@@ -5,7 +5,7 @@ use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::group::{ClassicGroup, State};
-use crate::groups::{Call, GroupTurn, Groups};
+use crate::groups::{Call, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// From this version on, a member's commit to an unknown group fails with `GROUP_ID_NOT_FOUND`.
@@ -26,7 +26,7 @@ pub(crate) enum OffsetExpiry {
 /// Validates an offset commit for a classic or unknown group. A valid commit also renews the
 /// member's session.
 pub(crate) fn check_commit(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
@@ -70,7 +70,7 @@ fn validate_committer(
 /// Validates a transactional offset commit for a classic group. The rebalance state is ignored, and
 /// a request that names no member, as in old versions, is accepted.
 pub(crate) fn check_commit_in_transaction(
-    shard: &Groups,
+    shard: &GroupShard,
     request: &TxnOffsetCommitRequest,
 ) -> Result<(), ErrorCode> {
     let group = shard.classic.get(request.group_id.as_str());
@@ -90,7 +90,7 @@ pub(crate) fn check_commit_in_transaction(
 
 /// Validates OffsetDelete. A non-empty group is allowed only if its members are consumers, whose
 /// subscriptions the caller checks per topic.
-pub(crate) fn check_delete_offsets(shard: &Groups, group: &GroupId) -> Result<(), ErrorCode> {
+pub(crate) fn check_delete_offsets(shard: &GroupShard, group: &GroupId) -> Result<(), ErrorCode> {
     match shard.classic.get(group) {
         Some(group) if group.state != State::Empty && !group.uses_consumer_protocol() => {
             Err(ErrorCode::NonEmptyGroup)
@@ -101,7 +101,7 @@ pub(crate) fn check_delete_offsets(shard: &Groups, group: &GroupId) -> Result<()
 }
 
 /// When the retention period of the group's offsets starts.
-pub(crate) fn offset_expiry(shard: &Groups, group: &GroupId) -> OffsetExpiry {
+pub(crate) fn offset_expiry(shard: &GroupShard, group: &GroupId) -> OffsetExpiry {
     let Some(group) = shard.classic.get(group) else { return OffsetExpiry::Committed };
     match group.state {
         // No member has ever joined, so the group only stores offsets.
@@ -119,7 +119,7 @@ pub(crate) fn offset_expiry(shard: &Groups, group: &GroupId) -> OffsetExpiry {
 
 /// Deletes the group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
 pub(crate) fn delete(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
 ) -> Result<(), ErrorCode> {

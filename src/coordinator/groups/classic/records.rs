@@ -15,7 +15,9 @@ use super::context::GroupContext;
 use super::group::{ClassicGroup, State};
 use super::member::{Member, Protocols};
 use crate::groups::record_codec::RecordValue;
-use crate::groups::{ClassicTimer, Client, GroupRecord, GroupTurn, Groups, GroupsHard, HardGroup};
+use crate::groups::{
+    ClassicTimer, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup,
+};
 use crate::{Footprint, GroupId, InstanceId, MemberId};
 
 wire_structs! {
@@ -101,7 +103,7 @@ pub(crate) fn apply(hard: &mut GroupsHard, group: &GroupId, value: Option<&Class
 }
 
 /// Rebuilds the soft state of every classic group after a load, and starts each member's session.
-pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     shard.classic.clear();
     for (id, group) in &turn.hard().groups {
         if let HardGroup::Classic(value) = group {

@@ -12,7 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::{ClassicGroup, State};
 use super::member::Member;
-use crate::groups::{GroupReply, Groups};
+use crate::groups::commands::text;
+use crate::groups::{GroupReply, GroupShard};
 use crate::{GroupId, MemberId};
 
 /// The fields shared by all JoinGroup and SyncGroup responses of one generation. Built once and
@@ -87,10 +88,6 @@ pub(super) fn code(outcome: Result<(), ErrorCode>) -> i16 {
     outcome.map_or_else(|error| error.number(), |()| 0)
 }
 
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
 pub(super) fn member(id: &MemberId) -> StrBytes {
     text(id.as_str())
 }
@@ -101,7 +98,7 @@ fn shared(name: Option<&Arc<str>>) -> Option<StrBytes> {
 
 /// Describes a classic group. Subscriptions and the protocol are included only while it is
 /// `Stable`.
-pub(crate) fn describe(shard: &Groups, id: &GroupId) -> DescribedGroup {
+pub(crate) fn describe(shard: &GroupShard, id: &GroupId) -> DescribedGroup {
     let named = DescribedGroup::default().with_group_id(text(id.as_str()).into());
     let Some(group) = shard.classic.get(id) else {
         return named.with_group_state(StrBytes::from_static_str("Dead"));

@@ -11,6 +11,7 @@ use super::context::GroupContext;
 use super::group::State;
 use super::responses;
 use crate::MemberId;
+use crate::groups::commands::text;
 use crate::groups::{Call, GroupReply};
 
 /// The first version with a list of members in the request and response.
@@ -32,8 +33,8 @@ pub(crate) fn leave_response(
 ) -> GroupReply {
     let described = members.iter().map(|member| {
         MemberResponse::default()
-            .with_member_id(responses::text(&member.member_id))
-            .with_group_instance_id(member.group_instance_id.as_deref().map(responses::text))
+            .with_member_id(text(&member.member_id))
+            .with_group_instance_id(member.group_instance_id.as_deref().map(text))
             .with_error_code(responses::code(outcome(member)))
     });
     let described: Vec<_> = described.collect();

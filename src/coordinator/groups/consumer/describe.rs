@@ -11,7 +11,8 @@ use uuid::Uuid as WireUuid;
 use super::group::ConsumerGroup;
 use super::member::Member;
 use super::partitions::TopicIdPartition;
-use crate::groups::{GroupTurn, Groups, check_response_size, consumer_group};
+use crate::groups::commands::text;
+use crate::groups::{GroupShard, GroupTurn, check_response_size, consumer_group};
 use crate::{GroupId, InstanceId, MemberId};
 
 /// The `memberType` of a member of the classic protocol.
@@ -20,7 +21,7 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 /// Builds the v1 response; v0 lacks `member_type`.
-pub(crate) fn describe(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
+pub(crate) fn describe(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
     let response = DescribedGroup::default()
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
@@ -96,8 +97,4 @@ fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
     };
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(topic);
     Assignment::default().with_topic_partitions(topics.collect())
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

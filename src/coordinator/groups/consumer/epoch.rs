@@ -7,7 +7,7 @@ use super::records::{ConsumerGroupValue, RegularExpressionValue};
 use super::soft_state;
 use crate::GroupId;
 use crate::groups::interest::Interest;
-use crate::groups::{GroupRecord, GroupTurn, Groups, consumer_group};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, consumer_group};
 use crate::pattern::{WorkBudget, topics_matching};
 
 /// When to bump the group epoch.
@@ -26,7 +26,7 @@ impl Bump {
 }
 
 /// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
-pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
+pub(super) fn refresh(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     let topics = || group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
     let leaders =
@@ -51,7 +51,7 @@ pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId
 ///
 /// A stored expression that cannot be compiled or matched keeps its previous topics.
 pub(super) fn resolve_patterns(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
     patterns: Vec<String>,

@@ -8,13 +8,13 @@ use super::member::{CurrentAssignment, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartitions};
 use super::records::{TargetAssignmentValue, TargetMemberValue};
 use super::timers;
-use crate::groups::{GroupRecord, GroupTurn, Groups, consumer_group};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, consumer_group};
 use crate::{GroupId, MemberId};
 
 /// Removes members and bumps the group epoch. Callers use `migration::remove_members`, which first
 /// checks whether the group must be downgraded instead.
 pub(crate) fn remove(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     members: &[MemberId],

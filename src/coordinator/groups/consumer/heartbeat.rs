@@ -14,7 +14,7 @@ use super::error::HeartbeatError;
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
 use super::{fencing, reconciliation, subscription, target_assignment, timeouts_of, timers};
-use crate::groups::{Call, GroupTurn, Groups, consumer_group};
+use crate::groups::{Call, GroupShard, GroupTurn, consumer_group};
 use crate::{GroupId, MemberId};
 
 type Request = ConsumerGroupHeartbeatRequest;
@@ -22,7 +22,7 @@ type Response = ConsumerGroupHeartbeatResponse;
 
 /// Validates the request and names its sender, generating a member id if the request has none.
 pub(crate) fn identify<'a>(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     group: &'a GroupId,
     call: &'a Call<Request>,
@@ -39,7 +39,7 @@ pub(crate) fn identify<'a>(
 
 /// Handles a heartbeat that joins the group or stays in it. The group must not be a classic one.
 pub(crate) fn join_or_stay(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<Request>,
     caller: &Caller<'_>,
@@ -67,7 +67,7 @@ pub(crate) fn join_or_stay(
 /// Rejects an invalid regular expression before any record is written. The sender is validated
 /// first.
 pub(crate) fn check_pattern(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &GroupTurn<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {

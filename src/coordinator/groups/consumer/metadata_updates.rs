@@ -10,7 +10,7 @@ use highwater_types::TopicName;
 
 use super::group::ConsumerGroup;
 use crate::GroupId;
-use crate::groups::{GroupTurn, Groups, HardGroup};
+use crate::groups::{GroupShard, GroupTurn, HardGroup};
 
 pub(crate) type Topics = Arc<HashMap<TopicName, Arc<Topic>>>;
 
@@ -37,7 +37,7 @@ pub trait TopicVisibility: std::fmt::Debug + Send + Sync {
 }
 
 /// Marks the groups that subscribe to a changed topic. Costs one lookup per subscribed topic.
-pub(crate) fn image_changed(shard: &mut Groups, turn: &GroupTurn<'_>) {
+pub(crate) fn image_changed(shard: &mut GroupShard, turn: &GroupTurn<'_>) {
     if Arc::ptr_eq(&shard.consumer_topics.topics, &turn.image.topics) {
         return;
     }
@@ -52,7 +52,7 @@ pub(crate) fn image_changed(shard: &mut Groups, turn: &GroupTurn<'_>) {
 }
 
 /// Records the current topics and returns the previous ones.
-pub(super) fn record_topics(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
+pub(super) fn record_topics(shard: &mut GroupShard, turn: &GroupTurn<'_>) -> Topics {
     let seen = &mut shard.consumer_topics;
     seen.changed_at = turn.image.end_offset.get();
     std::mem::replace(&mut seen.topics, Arc::clone(&turn.image.topics))
@@ -67,6 +67,6 @@ fn is_affected(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
     group.topics().any(|(name, _)| has_changed(name))
 }
 
-fn request_refresh(shard: &mut Groups, id: &GroupId) {
+fn request_refresh(shard: &mut GroupShard, id: &GroupId) {
     super::soft_state(shard, id).refresh_metadata = true;
 }

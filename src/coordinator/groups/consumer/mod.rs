@@ -34,7 +34,7 @@ use highwater_types::error_code::ErrorCode;
 
 use self::group::ConsumerSoftState;
 use self::timers::GroupTimeouts;
-use super::{GroupTurn, Groups, consumer_group};
+use super::{GroupShard, GroupTurn, consumer_group};
 use crate::GroupId;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
@@ -43,14 +43,14 @@ pub(super) use replay::apply;
 pub(super) use subscription::{has_outdated_patterns, match_new_topics, may_match_patterns};
 
 /// Records the current topics and starts the timers of every consumer group after a load.
-pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     metadata_updates::record_topics(shard, turn);
     timers::loaded(shard, turn);
 }
 
 /// Deletes the group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
 pub(super) fn delete(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Result<(), ErrorCode> {
@@ -63,13 +63,13 @@ pub(super) fn delete(
     Ok(())
 }
 
-fn soft_state<'a>(shard: &'a mut Groups, group: &GroupId) -> &'a mut ConsumerSoftState {
+fn soft_state<'a>(shard: &'a mut GroupShard, group: &GroupId) -> &'a mut ConsumerSoftState {
     if !shard.consumer.contains_key(group) {
         shard.consumer.insert(group.clone(), ConsumerSoftState::default());
     }
     shard.consumer.get_mut(group).expect("inserted above")
 }
 
-fn timeouts_of(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> GroupTimeouts {
+fn timeouts_of(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> GroupTimeouts {
     GroupTimeouts::of(&shard.settings, turn.image, group.as_str())
 }

@@ -30,7 +30,10 @@ pub(crate) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
 
 fn group_of(record: &GroupRecord) -> Option<(&GroupId, bool)> {
     match record {
-        GroupRecord::OffsetCommit { .. } | GroupRecord::ClassicGroup { .. } => None,
+        GroupRecord::OffsetCommit { .. }
+        | GroupRecord::ClassicGroup { .. }
+        | GroupRecord::Share(_)
+        | GroupRecord::Streams(_) => None,
         GroupRecord::ConsumerGroup { group, value } => Some((group, value.is_none())),
         GroupRecord::ConsumerGroupPartitions { group, is_tombstone } => {
             Some((group, *is_tombstone))
@@ -52,7 +55,10 @@ fn ensure_consumer_group(hard: &mut GroupsHard, group: &GroupId) {
 
 fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
     match record {
-        GroupRecord::OffsetCommit { .. } | GroupRecord::ClassicGroup { .. } => {}
+        GroupRecord::OffsetCommit { .. }
+        | GroupRecord::ClassicGroup { .. }
+        | GroupRecord::Share(_)
+        | GroupRecord::Streams(_) => {}
         GroupRecord::ConsumerGroup { value, .. } => {
             if let Some(value) = value {
                 group.epoch = value.epoch;

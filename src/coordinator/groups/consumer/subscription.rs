@@ -11,7 +11,7 @@ use super::group::ConsumerGroup;
 use super::member::{empty_subscription, pattern as pattern_of};
 use super::records::ConsumerMemberValue;
 use super::{fencing, soft_state, timers};
-use crate::groups::{Call, Client, GroupRecord, GroupTurn, Groups, GroupsHard, consumer_group};
+use crate::groups::{Call, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, consumer_group};
 use crate::pattern::{WorkBudget, topics_matching};
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -28,7 +28,7 @@ pub(crate) enum SubscriptionChange {
 /// True if a heartbeat with `pattern`, or a JoinGroup, may compile and match regular expressions at
 /// time `now`.
 pub(crate) fn may_match_patterns(
-    shard: &Groups,
+    shard: &GroupShard,
     hard: &GroupsHard,
     group: &str,
     pattern: Option<&str>,
@@ -45,7 +45,7 @@ pub(crate) fn may_match_patterns(
 }
 
 /// True if topics have changed since the regular expressions of the group were resolved.
-pub(crate) fn has_outdated_patterns(shard: &Groups, hard: &GroupsHard, group: &str) -> bool {
+pub(crate) fn has_outdated_patterns(shard: &GroupShard, hard: &GroupsHard, group: &str) -> bool {
     let last =
         consumer_group(hard, group).and_then(|group| group.resolved_patterns.values().next());
     last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
@@ -53,7 +53,7 @@ pub(crate) fn has_outdated_patterns(shard: &Groups, hard: &GroupsHard, group: &s
 
 /// Precedes the removal of a member, whose expression may go with it. The group then still starts
 /// at the beginning of the topics that were created under that subscription.
-pub(crate) fn match_new_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
+pub(crate) fn match_new_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
     if shard.settings.starts_new_partitions
         && has_outdated_patterns(shard, turn.hard(), id.as_str())
         && let Some(group) = consumer_group(turn.hard(), id.as_str())
@@ -66,7 +66,7 @@ pub(crate) fn match_new_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>, id:
 /// Rejects a regular expression that is invalid or too expensive. One that a member already
 /// subscribes to is not checked again.
 pub(super) fn check_pattern(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     image: &Image,
     group: Option<&ConsumerGroup>,
     request: &ConsumerGroupHeartbeatRequest,
@@ -85,7 +85,7 @@ pub(super) fn check_pattern(
 /// Applies the heartbeat to the member's metadata, and bumps the group epoch if the subscription or
 /// the topics changed.
 pub(super) fn update(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     admitted: &AdmittedMember,
@@ -117,7 +117,7 @@ pub(crate) struct MemberUpdate {
 /// Writes the member's metadata, resolves a new regular expression, and bumps the group epoch if
 /// needed.
 pub(crate) fn apply_update(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
@@ -159,7 +159,7 @@ pub(crate) fn apply_update(
 /// Deletes the old regular expression if it is now unused, and resolves the new one unless it is
 /// already resolved.
 fn switch_pattern(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     old: Option<String>,
@@ -175,7 +175,7 @@ fn switch_pattern(
 
 /// Periodic work that any heartbeat does for its group: refreshes regular expressions and the
 /// metadata hash. Costs nothing unless one of them is due.
-fn refresh_if_due(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
+fn refresh_if_due(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let matches_changed = match patterns_due(shard, turn, id) {
         Some(patterns) => epoch::resolve_patterns(shard, turn, id, patterns),
         None => false,
@@ -186,7 +186,7 @@ fn refresh_if_due(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
 }
 
 /// All regular expressions of the group, if they are due for a refresh.
-fn patterns_due(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
+fn patterns_due(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
     let group = consumer_group(turn.hard(), id.as_str())?;
     let is_due = are_patterns_due(shard, group, turn.now.wall);
     is_due.then(|| group.patterns().map(str::to_owned).collect())
@@ -194,7 +194,7 @@ fn patterns_due(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Ve
 
 /// True if an expression is unresolved, topics have changed, or the refresh interval has passed;
 /// but never within the minimum interval.
-fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bool {
+fn are_patterns_due(shard: &GroupShard, group: &ConsumerGroup, now: Timestamp) -> bool {
     let last = group.resolved_patterns.values().next();
     let last_ms = last.map_or(i64::MIN, |last| last.timestamp.get());
     if group.patterns().len() == 0 || now.get() <= last_ms.saturating_add(PATTERN_REFRESH_MIN_MS) {
@@ -207,7 +207,7 @@ fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bo
 }
 
 /// The assignor for the next target assignment.
-fn preferred_assignor(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> Option<String> {
+fn preferred_assignor(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> Option<String> {
     let known = &shard.settings.consumer_assignors;
     let group = consumer_group(turn.hard(), group.as_str());
     let preferred = group.and_then(|group| group.preferred_assignor(known));

@@ -9,7 +9,7 @@ use highwater_metadata::{ConfigResource, Image};
 use super::member::MemberState;
 use super::timeouts_of;
 use crate::groups::{
-    ConsumerTimer, GroupSettings, GroupTimer, GroupTurn, Groups, HardGroup, consumer_group,
+    ConsumerTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn, HardGroup, consumer_group,
 };
 use crate::{GroupId, MemberId};
 
@@ -36,7 +36,7 @@ fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
 }
 
 /// Starts the timers after a load. Every member gets a full session timeout.
-pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     for (group, id) in all_members(turn) {
         let Some(state) = consumer_group(turn.hard(), group.as_str()) else { continue };
         let Some(member) = state.member(id.as_str()) else { continue };

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use super::downgrade;
 use crate::groups::classic::{self, responses};
+use crate::groups::commands::text;
 use crate::groups::consumer::admission::AdmittedMember;
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::empty_subscription;
@@ -21,7 +22,7 @@ use crate::groups::consumer::records::{ClassicMemberMetadata, ConsumerMemberValu
 use crate::groups::consumer::subscription::{self, MemberUpdate};
 use crate::groups::consumer::{fencing, reconciliation, replay, target_assignment, timers};
 use crate::groups::{
-    Call, GroupReply, GroupSettings, GroupTurn, Groups, Migration, consumer_group,
+    Call, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration, consumer_group,
 };
 use crate::machine::Token;
 use crate::{GroupId, InstanceId, MemberId};
@@ -44,7 +45,7 @@ struct ValidatedJoin {
 }
 
 pub(crate) fn join(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<JoinGroupRequest>,
     token: Token,
@@ -64,7 +65,7 @@ pub(crate) fn join(
 
 /// Deletes an empty consumer group if the request may create a classic group in its place.
 fn delete_empty_group(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     request: &JoinGroupRequest,
@@ -83,7 +84,7 @@ fn has_valid_session_timeout(settings: &GroupSettings, request: &JoinGroupReques
 
 /// Validates the join without changing any state.
 fn check(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     id: &GroupId,
     call: &Call<JoinGroupRequest>,
@@ -164,7 +165,7 @@ fn admitted_member(
 }
 
 fn admit(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     call: &Call<JoinGroupRequest>,
@@ -261,7 +262,6 @@ fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
 
 /// Builds a follower's response: the coordinator computes the assignment, so no member leads.
 fn join_response(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGroupResponse {
-    let text = |text: &str| StrBytes::from_string(text.to_owned());
     let response = JoinGroupResponse::default()
         .with_member_id(text(id.as_str()))
         .with_protocol_type(Some(StrBytes::from_static_str(PROTOCOL_TYPE)));

@@ -15,7 +15,7 @@ use crate::groups::consumer::member::{Member, MemberState, MemberWithId};
 use crate::groups::consumer::partitions::{TopicIdPartition, contains};
 use crate::groups::consumer::records::ClassicMemberMetadata;
 use crate::groups::consumer::timers;
-use crate::groups::{Call, GroupReply, GroupTurn, Groups, consumer_group};
+use crate::groups::{Call, GroupReply, GroupShard, GroupTurn, consumer_group};
 use crate::{GroupId, MemberId};
 
 /// Handles SyncGroup: returns the assignment that the member's last join produced.
@@ -142,7 +142,7 @@ fn find<'a>(
 /// Handles LeaveGroup. It also removes members of the consumer protocol, because admin clients use
 /// it for static members.
 pub(crate) fn leave(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<LeaveGroupRequest>,
 ) -> GroupReply {

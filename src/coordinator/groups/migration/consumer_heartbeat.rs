@@ -7,11 +7,11 @@ use crate::GroupId;
 use crate::groups::consumer::error::HeartbeatError;
 use crate::groups::consumer::member::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::groups::consumer::{self, heartbeat};
-use crate::groups::{Call, GroupReply, GroupTurn, Groups, migration};
+use crate::groups::{Call, GroupReply, GroupShard, GroupTurn, migration};
 use crate::machine::Token;
 
 pub(crate) fn handle(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<ConsumerGroupHeartbeatRequest>,
     token: Token,
@@ -22,7 +22,7 @@ pub(crate) fn handle(
 }
 
 fn try_handle(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<ConsumerGroupHeartbeatRequest>,
 ) -> Result<ConsumerGroupHeartbeatResponse, HeartbeatError> {

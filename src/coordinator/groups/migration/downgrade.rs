@@ -9,13 +9,13 @@ use crate::groups::consumer::admission::AdmittedMember;
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::MemberWithId;
 use crate::groups::consumer::{fencing, replay, timers};
-use crate::groups::{Client, GroupTurn, Groups, classic, consumer_group};
+use crate::groups::{Client, GroupShard, GroupTurn, classic, consumer_group};
 use crate::{GroupId, MemberId};
 
 /// Removes members from a consumer group. If only classic members remain and the migration policy
 /// allows it, the group is downgraded instead.
 pub(crate) fn remove_members(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     leaving: &[MemberId],
@@ -33,7 +33,7 @@ pub(crate) fn remove_members(
 /// True if the joining member is the last static member of the consumer protocol and rejoins with
 /// the classic protocol, so that the group is downgraded.
 pub(super) fn join_triggers_downgrade(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     group: &GroupId,
     admitted: &AdmittedMember,
@@ -51,7 +51,7 @@ pub(super) fn join_triggers_downgrade(
 /// True if all members outside `except` are classic, and the group may be downgraded once `leaving`
 /// members are removed.
 fn can_downgrade(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     group: &GroupId,
     except: &[MemberId],
@@ -71,7 +71,7 @@ fn can_downgrade(
 /// Replaces the consumer group with a classic group in which each member owns its target
 /// assignment. With `must_rebalance`, members must then rejoin.
 pub(super) fn downgrade(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
     leaving: &[MemberId],

@@ -18,14 +18,14 @@ use crate::groups::consumer::records::{
     TargetMemberValue,
 };
 use crate::groups::consumer::{metadata_hash, subscription, timers};
-use crate::groups::{GroupRecord, GroupTurn, Groups, HardGroup, classic, consumer_group};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup, classic, consumer_group};
 use crate::{GroupId, MemberId};
 
 /// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it
 /// if it is empty. On success the group is a consumer group, or does not exist and the request is a
 /// join.
 pub(crate) fn upgrade_if_classic(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {
@@ -69,7 +69,7 @@ const NO_CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Plea
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
 
 fn check_upgrade(
-    shard: &Groups,
+    shard: &GroupShard,
     group: &ClassicGroup,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {

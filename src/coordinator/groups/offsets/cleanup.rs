@@ -16,8 +16,6 @@ use crate::packed::ScanCursor;
 pub struct Deletions {
     pub(crate) topics: BTreeSet<(TopicName, TopicId)>,
     pub(crate) groups: VecDeque<(GroupId, Token)>,
-    /// Streams groups whose records `group_shard` must delete before the turn ends.
-    pub(crate) streams_groups: Vec<GroupId>,
     /// For offsets whose records have no topic id: the id that the topic had when the shard was
     /// loaded.
     assumed_ids: HashMap<TopicName, TopicId>,

@@ -15,7 +15,8 @@ use super::records::OffsetCommitValue;
 use super::{delete, growth};
 use crate::GroupId;
 use crate::groups::{
-    Call, Client, GroupKind, GroupRecord, GroupReply, GroupTurn, Groups, classic, consumer, streams,
+    Call, Client, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, classic, consumer,
+    streams,
 };
 use crate::machine::Token;
 
@@ -24,7 +25,7 @@ const DEFAULT_RETENTION: i64 = -1;
 
 /// Handles OffsetCommit from a group member or from a consumer with manual assignment.
 pub(crate) fn commit(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
     token: Token,
@@ -57,7 +58,7 @@ pub(crate) fn commit_error(request: &OffsetCommitRequest, error: ErrorCode) -> G
 }
 
 fn check(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
@@ -75,19 +76,23 @@ fn check(
 
 /// True if the group has no members.
 pub(super) fn accepts_outside_commit(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> bool {
     let group_id = StrBytes::from_string(group.as_str().to_owned()).into();
     let request = OffsetCommitRequest::default().with_group_id(group_id);
     let client = Client { id: "".into(), host: "".into() };
-    check(shard, turn, &Call { version: 0, client, request }).is_ok()
+    check(shard, turn, &Call::new(0, client, request)).is_ok()
 }
 
 /// True if a recent commit has stored every offset of `request`. The response still waits until
 /// that commit is durable.
-fn changes_nothing(shard: &Groups, turn: &GroupTurn<'_>, request: &OffsetCommitRequest) -> bool {
+fn changes_nothing(
+    shard: &GroupShard,
+    turn: &GroupTurn<'_>,
+    request: &OffsetCommitRequest,
+) -> bool {
     let offsets = &turn.hard().offsets;
     let group = request.group_id.as_str();
     let is_stored = |topic: &OffsetCommitRequestTopic, partition: &OffsetCommitRequestPartition| {
@@ -111,7 +116,7 @@ fn changes_nothing(shard: &Groups, turn: &GroupTurn<'_>, request: &OffsetCommitR
 }
 
 fn commit_topic(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     retention_ms: i64,

@@ -21,14 +21,14 @@ use kafka_protocol::protocol::StrBytes;
 use super::cleanup::Deletions;
 use crate::GroupId;
 use crate::groups::{
-    GroupKind, GroupRecord, GroupReply, GroupTimer, GroupTurn, Groups, GroupsHard, classic,
-    consumer, with_group,
+    GroupKind, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn, GroupsHard, classic,
+    consumer, streams, with_group,
 };
 use crate::machine::Token;
 
 /// Handles OffsetDelete. Deleting an offset that does not exist is not an error.
 pub(crate) fn delete(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     request: &OffsetDeleteRequest,
     token: Token,
@@ -47,7 +47,7 @@ pub(crate) fn delete(
     turn.respond(token, GroupReply::DeleteOffsets(response));
 }
 
-fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ErrorCode> {
+fn check(shard: &GroupShard, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ErrorCode> {
     let kind = GroupKind::of(shard, hard, group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
     match kind {
         GroupKind::Classic => classic::check_delete_offsets(shard, group).map(|()| kind),
@@ -56,7 +56,7 @@ fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind
 }
 
 fn delete_topic(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     kind: GroupKind,
     group: &GroupId,
@@ -96,7 +96,7 @@ fn topic_response(
 }
 
 /// Deletes all offsets of a group, including pending transactional ones.
-pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
+pub(super) fn delete_all(shard: &GroupShard, turn: &mut GroupTurn<'_>, group: &GroupId) {
     let offsets = &turn.hard().offsets;
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
     let pending = offsets.pending().of_group(group.as_str());
@@ -111,7 +111,7 @@ pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &Group
 /// Deletes the offsets of deleted topics, even if a topic was recreated under the same name.
 ///
 /// Looks up every topic that has offsets in this shard, but only after a topic deletion.
-pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn drop_deleted_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     let offsets = &turn.hard().offsets;
     let image = turn.image;
     if !shard.deletions.needs_topic_check(image) {
@@ -142,7 +142,7 @@ pub(super) fn tombstone(
 
 /// Deletes an empty group and its offsets. Responds once all of them are deleted.
 pub(crate) fn delete_group(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     token: Token,
@@ -168,7 +168,7 @@ pub(crate) fn delete_group(
 
 /// Deletes a group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
 pub(super) fn delete_group_metadata(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     kind: GroupKind,
     group: &GroupId,
@@ -180,7 +180,7 @@ pub(super) fn delete_group_metadata(
             Err(ErrorCode::NonEmptyGroup)
         }
         GroupKind::Streams => {
-            shard.deletions.streams_groups.push(group.clone());
+            streams::delete(turn, group);
             Ok(())
         }
         GroupKind::Simple => Ok(()),
@@ -196,7 +196,7 @@ const TURN_GAP_MS: i64 = 1;
 /// Deletes a partition's offset of a deleted topic before an offset of the recreated topic is
 /// written. Otherwise the later tombstone would delete the new offset.
 pub(super) fn before_commit(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     topic: &TopicName,
@@ -225,7 +225,7 @@ pub(super) enum Progress {
 
 /// Starts deleting the offsets of these deleted topics, in this turn and as many more as needed.
 pub(super) fn start_topic_deletion(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     deleted: impl IntoIterator<Item = (TopicName, TopicId)>,
 ) {
@@ -236,7 +236,7 @@ pub(super) fn start_topic_deletion(
 /// Queues the deletion of a group that has too many offsets for one turn. The response to `token`
 /// is deferred.
 pub(super) fn defer_group_deletion(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     token: Token,
@@ -246,7 +246,7 @@ pub(super) fn defer_group_deletion(
 }
 
 /// Runs the next turn of the deletions in progress.
-pub(crate) fn resume_deletions(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn resume_deletions(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     delete_topics(shard, turn);
     if let Some((group, token)) = shard.deletions.groups.pop_front() {
         with_group(shard, turn, group.as_str(), |shard, turn| {
@@ -258,7 +258,7 @@ pub(crate) fn resume_deletions(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     }
 }
 
-fn delete_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+fn delete_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     if shard.deletions.topics.is_empty() {
         return;
     }
@@ -297,7 +297,7 @@ fn of_deleted_topics(
 /// If the group has more than [`RECORDS_PER_TURN`] offsets, deletes that many. Otherwise deletes
 /// nothing.
 pub(super) fn delete_next_chunk(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Progress {

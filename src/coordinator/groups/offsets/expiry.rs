@@ -12,7 +12,9 @@ use super::delete::{self, RECORDS_PER_TURN, delete_group_metadata, tombstone};
 use super::{mirror, new_partitions, producer_state};
 use crate::GroupId;
 use crate::groups::classic::{self, OffsetExpiry};
-use crate::groups::{GroupKind, GroupTimer, GroupTurn, Groups, GroupsHard, IdleGroup, with_group};
+use crate::groups::{
+    GroupKind, GroupShard, GroupTimer, GroupTurn, GroupsHard, IdleGroup, with_group,
+};
 use crate::packed::ScanCursor;
 
 /// The number of groups and offsets that one turn checks. A larger group is still checked in one
@@ -27,7 +29,7 @@ const TURN_GAP_MS: i64 = 1;
 
 /// After a load, deletes the offsets of topics that no longer exist, adds those of new partitions,
 /// and starts the expiration timers.
-pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     new_partitions::start(shard, turn, new_partitions::Evidence::Time);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
@@ -35,7 +37,7 @@ pub(crate) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
 }
 
 /// Runs one turn of an expiration round, starting a new round if none is in progress.
-pub(crate) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn expire(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     let mut round = std::mem::take(&mut shard.expiry.round);
     if round.is_finished() {
         let hard = turn.hard();
@@ -69,7 +71,7 @@ pub(crate) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
 /// Checks the next packed groups in place and queues those with something to expire. Returns the
 /// number of groups checked.
 fn scan_packed(
-    shard: &Groups,
+    shard: &GroupShard,
     hard: &GroupsHard,
     now: Timestamp,
     round: &mut ExpiryRound,
@@ -101,7 +103,7 @@ fn expiry_of_idle(group: IdleGroup<'_>) -> OffsetExpiry {
 
 /// Expires the offsets of one group. Returns the number of offsets checked.
 fn expire_group(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     round: &mut ExpiryRound,
@@ -125,7 +127,7 @@ fn expire_group(
 }
 
 fn expired(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     kind: GroupKind,
     group: &GroupId,
@@ -159,7 +161,7 @@ fn is_expired(
     committed: &CommittedOffset<'_>,
     expiry: OffsetExpiry,
     now: Timestamp,
-    shard: &Groups,
+    shard: &GroupShard,
 ) -> bool {
     let since = match expiry {
         OffsetExpiry::Never => return false,
@@ -177,7 +179,7 @@ fn is_expired(
     }
 }
 
-fn is_kept(committed: &CommittedOffset<'_>, shard: &Groups) -> bool {
+fn is_kept(committed: &CommittedOffset<'_>, shard: &GroupShard) -> bool {
     let CommittedOffset { topic, partition, offset, .. } = *committed;
     shard.expiry.keeper.as_ref().is_some_and(|keeper| keeper.keeps(topic, partition, offset))
 }

@@ -15,7 +15,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::cleanup::Deletions;
 use super::committed::{CommittedOffset, CommittedOffsets};
 use crate::groups::{
-    GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_response_size, consumer, streams,
+    GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, check_response_size, consumer,
+    streams,
 };
 use crate::machine::Token;
 
@@ -32,7 +33,7 @@ pub(crate) struct Fetch {
 }
 
 /// Handles OffsetFetch. A missing offset is not an error; it is returned as -1.
-pub(crate) fn fetch(shard: &Groups, turn: &mut GroupTurn<'_>, fetch: &Fetch, token: Token) {
+pub(crate) fn fetch(shard: &GroupShard, turn: &mut GroupTurn<'_>, fetch: &Fetch, token: Token) {
     let hard = turn.hard();
     let group = OffsetFetchResponseGroup::default().with_group_id(fetch.group.group_id.clone());
     let allowed = check(shard, hard, &fetch.group).and_then(|()| {
@@ -46,7 +47,7 @@ pub(crate) fn fetch(shard: &Groups, turn: &mut GroupTurn<'_>, fetch: &Fetch, tok
 }
 
 fn check(
-    shard: &Groups,
+    shard: &GroupShard,
     hard: &GroupsHard,
     group: &OffsetFetchRequestGroup,
 ) -> Result<(), ErrorCode> {

@@ -17,7 +17,7 @@ use super::delete::{self, tombstone};
 use super::records::OffsetCommitValue;
 use super::{commit, growth};
 use crate::GroupId;
-use crate::groups::{GroupKind, GroupRecord, GroupTurn, Groups, with_group};
+use crate::groups::{GroupKind, GroupRecord, GroupShard, GroupTurn, with_group};
 
 #[derive(Clone, Debug)]
 pub enum MirrorCommand {
@@ -44,7 +44,7 @@ pub struct CopiedOffset {
 }
 
 pub(crate) fn run(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     command: &MirrorCommand,
 ) -> Result<(), ErrorCode> {
@@ -87,7 +87,7 @@ pub(super) fn keeps_offsets(
 }
 
 fn copy(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     topics: &HashSet<TopicName>,
@@ -145,7 +145,7 @@ fn copy(
 }
 
 /// A group that has had members or commits here still needs the copied offsets of idle partitions.
-fn has_moved(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> bool {
+fn has_moved(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> bool {
     let kind = GroupKind::of(shard, turn.hard(), group.as_str());
     let is_local = |present: CommittedOffset<'_>| {
         let mirrored = turn.image.mirror_state(present.topic);
@@ -156,7 +156,7 @@ fn has_moved(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> bool {
 }
 
 fn write(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     copied: &CopiedOffset,

@@ -40,7 +40,7 @@ mod tests;
 mod transactional;
 pub(crate) mod verifications;
 
-use super::{GroupTurn, Groups};
+use super::{GroupShard, GroupTurn};
 pub(super) use commit::{commit, commit_error};
 pub(super) use delete::{delete, delete_group, resume_deletions};
 pub(super) use expiry::{expire, loaded};
@@ -56,7 +56,7 @@ pub(super) use transactional::{
 
 /// Deletes the offsets of topics that the new metadata image no longer has, and starts the
 /// groups at the beginning of its new partitions.
-pub(super) fn image_changed(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn image_changed(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     new_partitions::start(shard, turn, new_partitions::Evidence::Order);
 }

@@ -15,7 +15,7 @@ use super::delete;
 use super::records::OffsetCommitValue;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::interest::Interest;
-use crate::groups::{GroupKind, GroupRecord, GroupTurn, Groups, GroupsHard, HardGroup};
+use crate::groups::{GroupKind, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
 use crate::{GroupId, REDRIVE_GROUP_PREFIX};
 
 /// The topics that have new partitions, by name.
@@ -31,7 +31,7 @@ pub(super) enum Evidence {
 }
 
 /// Handles the partitions that the shard has not seen yet.
-pub(super) fn start(shard: &mut Groups, turn: &mut GroupTurn<'_>, evidence: Evidence) {
+pub(super) fn start(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, evidence: Evidence) {
     let latest = turn.image.new_partitions.last_serial();
     let handled = std::mem::replace(&mut shard.new_partitions.handled, latest);
     let hard = turn.hard();
@@ -45,7 +45,7 @@ pub(super) fn start(shard: &mut Groups, turn: &mut GroupTurn<'_>, evidence: Evid
 }
 
 /// Handles the topics that regular expressions have begun to match.
-pub(crate) fn start_newly_matched(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn start_newly_matched(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     let interests = std::mem::take(&mut shard.new_partitions.newly_matched);
     if !interests.is_empty() && shard.settings.starts_new_partitions {
         let grown = grown_topics(turn.image, 0);
@@ -55,7 +55,7 @@ pub(crate) fn start_newly_matched(shard: &mut Groups, turn: &mut GroupTurn<'_>) 
 
 /// Handles partitions that the broker has found empty after a commit of the group.
 pub(crate) fn start_at_beginning(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     partitions: &[TopicIdPartition],
@@ -75,7 +75,7 @@ pub(crate) fn start_at_beginning(
     }
 }
 
-fn has_no_groups(shard: &Groups, hard: &GroupsHard) -> bool {
+fn has_no_groups(shard: &GroupShard, hard: &GroupsHard) -> bool {
     shard.classic.is_empty()
         && hard.groups.is_empty()
         && hard.streams.is_empty()
@@ -97,7 +97,7 @@ fn grown_topics(image: &Image, after_serial: u64) -> GrownTopics<'_> {
 }
 
 /// A subscription is at least as old as the group's last rebalance.
-fn subscriptions(shard: &Groups, hard: &GroupsHard, grown: &GrownTopics<'_>) -> Vec<Interest> {
+fn subscriptions(shard: &GroupShard, hard: &GroupsHard, grown: &GrownTopics<'_>) -> Vec<Interest> {
     let mut interests = Vec::new();
     for (id, group) in &shard.classic {
         let topics = group.topics.iter().flatten().map(|topic| &**topic);
@@ -156,7 +156,7 @@ fn has_added_partitions(grown: &GrownTopics<'_>, name: &TopicName, id: TopicId) 
 }
 
 fn start_for(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     interests: &[Interest],
     grown: &GrownTopics<'_>,
@@ -182,7 +182,7 @@ fn start_for(
 
 /// Does nothing if the group has an offset, or if the memory of the coordinators is full.
 fn commit_beginning(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     topic: &Topic,

@@ -17,7 +17,7 @@ use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion,
 };
 
-use crate::groups::{GroupTimer, GroupTurn, Groups, MarkerError};
+use crate::groups::{GroupShard, GroupTimer, GroupTurn, MarkerError};
 use crate::machine::LogProducer;
 
 /// The highest producer epoch.
@@ -168,7 +168,7 @@ impl ShardProducerState {
 const EXPIRATION_CHECK_INTERVAL_MS: i64 = 600_000;
 
 /// Starts the producer expiration timer if there are producers and it is not running.
-pub(super) fn schedule(shard: &Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn schedule(shard: &GroupShard, turn: &mut GroupTurn<'_>) {
     let timer = GroupTimer::ProducerExpiry;
     if !shard.producers.is_empty() && !turn.has_timer(&timer) {
         let expiration_ms = shard.settings.producer_id_expiration_ms(turn.image);
@@ -177,7 +177,7 @@ pub(super) fn schedule(shard: &Groups, turn: &mut GroupTurn<'_>) {
 }
 
 /// Evicts the producers that the log has expired by now.
-pub(crate) fn expire_producers(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(crate) fn expire_producers(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     shard.producers.evict_idle();
     schedule(shard, turn);
 }

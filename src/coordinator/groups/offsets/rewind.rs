@@ -7,19 +7,19 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use super::records::OffsetCommitValue;
 use crate::GroupId;
-use crate::groups::{GroupRecord, GroupTurn, Groups};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn};
 
 /// The log end offset of each partition of some topics, as recovery has found it.
 pub type RecoveredEnds = HashMap<TopicName, HashMap<PartitionIndex, Offset>>;
 
 /// Visits every offset of the shard.
-pub(crate) fn rewind(shard: &Groups, turn: &mut GroupTurn<'_>, ends: &RecoveredEnds) {
+pub(crate) fn rewind(shard: &GroupShard, turn: &mut GroupTurn<'_>, ends: &RecoveredEnds) {
     rewind_pending(shard, turn, ends);
     rewind_committed(turn, ends);
 }
 
 /// The producer may still commit its transaction, so the lower offset becomes part of that.
-fn rewind_pending(shard: &Groups, turn: &mut GroupTurn<'_>, ends: &RecoveredEnds) {
+fn rewind_pending(shard: &GroupShard, turn: &mut GroupTurn<'_>, ends: &RecoveredEnds) {
     for (producer, (group, topic, partition, value)) in turn.hard().offsets.pending().effective() {
         let end = ends.get(&topic).and_then(|ends| ends.get(&partition));
         let Some(&offset) = end.filter(|end| **end < value.offset) else { continue };

@@ -24,8 +24,8 @@ use super::verifications::{Enqueued, UnverifiedCommit, producer_of};
 use super::{delete, growth};
 use crate::GroupId;
 use crate::groups::{
-    Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupTurn, Groups, MarkerError, classic,
-    consumer, streams, with_group,
+    Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, MarkerError,
+    classic, consumer, streams, with_group,
 };
 use crate::machine::Token;
 use crate::transactions::TransactionError;
@@ -38,7 +38,7 @@ const PRECISE_ERRORS_SINCE: i16 = 6;
 
 /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
 pub(crate) fn commit_in_transaction(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: Call<TxnOffsetCommitRequest>,
     token: Token,
@@ -56,8 +56,8 @@ pub(crate) fn commit_in_transaction(
                     turn.emit(GroupEffect::VerifyTransaction(verification))
                 }
                 Enqueued::AlreadyInFlight => {}
-                Enqueued::Full(UnverifiedCommit { call, token }) => {
-                    reject(turn, &call, token, ErrorCode::CoordinatorNotAvailable);
+                Enqueued::Full(commit) => {
+                    reject(turn, &commit.call, commit.token, ErrorCode::CoordinatorNotAvailable);
                 }
             }
         }
@@ -66,14 +66,14 @@ pub(crate) fn commit_in_transaction(
 
 /// Completes the commits that waited for a verification result.
 pub(crate) fn complete_verification(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     producer: ProducerId,
-    errand: Uuid,
+    effect_id: Uuid,
     result: Result<(), TransactionError>,
 ) {
     // No commit is waiting if a marker arrived first, or if the shard was reloaded since.
-    for UnverifiedCommit { call, token } in shard.verifications.take(producer, errand) {
+    for UnverifiedCommit { call, token } in shard.verifications.take(producer, effect_id) {
         let status = shard.producers.status(producer_of(&call.request));
         match result {
             // A newer producer epoch was seen during verification.
@@ -90,7 +90,7 @@ pub(crate) fn complete_verification(
 
 /// Writes a transaction marker, whether or not the transaction has offsets in this shard.
 pub(crate) fn write_marker(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     marker: TransactionMarker,
 ) -> Result<(), MarkerError> {
@@ -124,7 +124,7 @@ fn error_code(error: TransactionError, version: i16) -> ErrorCode {
 
 /// Writes the offsets of a verified transaction, if the group accepts the commit.
 fn commit(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<TxnOffsetCommitRequest>,
     token: Token,
@@ -151,7 +151,7 @@ fn commit(
 /// Validates the commit against the group. Unlike OffsetCommit, this ignores the rebalance state,
 /// does not renew the session, and accepts a request that names no member.
 fn check(
-    shard: &Groups,
+    shard: &GroupShard,
     turn: &GroupTurn<'_>,
     call: &Call<TxnOffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
@@ -178,7 +178,7 @@ fn check(
 }
 
 fn commit_topic(
-    shard: &mut Groups,
+    shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
     group: &GroupId,

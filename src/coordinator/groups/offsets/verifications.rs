@@ -39,7 +39,7 @@ pub(crate) enum Enqueued {
     /// The commit is queued for a verification that is already in flight.
     AlreadyInFlight,
     /// The queue is full.
-    Full(UnverifiedCommit),
+    Full(Box<UnverifiedCommit>),
 }
 
 /// The verifications in flight in a shard, by producer id.
@@ -71,7 +71,7 @@ impl Verifications {
     ) -> Enqueued {
         let bytes = waiting.bytes();
         if self.waiting_bytes + bytes > WAITING_BYTES_MAX {
-            return Enqueued::Full(waiting);
+            return Enqueued::Full(Box::new(waiting));
         }
         self.waiting_bytes += bytes;
         let call = &waiting.call;
@@ -92,14 +92,15 @@ impl Verifications {
             return Enqueued::AlreadyInFlight;
         }
         let transactional_id = TransactionalId::new(id);
-        let request = VerifyTransaction { errand: new_id(), transactional_id, producer, version };
+        let request =
+            VerifyTransaction { effect_id: new_id(), transactional_id, producer, version };
         of_producer.push(Verification { request: request.clone(), waiting: vec![waiting] });
         Enqueued::NeedsRequest(request)
     }
 
     /// Removes and returns the commits that wait for the given effect.
     pub(crate) fn take(&mut self, producer: ProducerId, effect_id: Uuid) -> Vec<UnverifiedCommit> {
-        self.take_if(producer, |request| request.errand == effect_id)
+        self.take_if(producer, |request| request.effect_id == effect_id)
     }
 
     /// Removes and returns the commits whose transaction `marker` may have ended.
@@ -137,8 +138,8 @@ pub(crate) struct UnverifiedCommit {
 impl UnverifiedCommit {
     /// Copies the request, which releases its frame.
     pub(crate) fn of(call: Call<TxnOffsetCommitRequest>, token: Token) -> Self {
-        let Call { version, client, request } = call;
-        Self { call: Call { version, client, request: copy(request) }, token }
+        let Call { version, client, request, .. } = call;
+        Self { call: Call::new(version, client, copy(request)), token }
     }
 
     /// The memory used by the copy.
@@ -240,7 +241,7 @@ mod tests {
     fn copy_equals_the_request_and_releases_its_frame() {
         let (request, frame) = in_frame();
         let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
-        let call = Call { version: 5, client, request: request.clone() };
+        let call = Call::new(5, client, request.clone());
         let waiting = UnverifiedCommit::of(call, Token(1));
         assert_eq!(waiting.call.request, request);
         drop(request);

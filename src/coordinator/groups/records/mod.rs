@@ -13,6 +13,8 @@ use highwater_types::{PartitionIndex, TopicName};
 pub use super::GroupRecord;
 pub use super::offsets::records::OffsetCommitValue;
 use super::record_codec::{DecodeError, decode_value, decode_with, encode_value, key_of};
+use super::share::records::ShareGroupRecord;
+use super::streams::records::StreamsGroupRecord;
 use crate::GroupId;
 use crate::machine::{InvalidRecord, KeyValue};
 
@@ -42,6 +44,8 @@ pub fn encode(record: &GroupRecord) -> KeyValue {
         R::CurrentAssignment { group, member, value } => {
             (key_of(8, group, Some(member.as_str())), encode_value(value.as_ref()))
         }
+        R::Share(record) => return record.encode(),
+        R::Streams(record) => return record.encode(),
         R::RegularExpression { group, expression, value } => {
             (key_of(16, group, Some(expression)), encode_value(value.as_ref()))
         }
@@ -64,8 +68,11 @@ fn decode_type(
     value: Option<&[u8]>,
 ) -> Result<Option<GroupRecord>, DecodeError> {
     use GroupRecord as R;
-    if !matches!(kind, 0..=8 | 16) {
-        return Ok(None);
+    match kind {
+        0..=8 | 16 => {}
+        10..=15 => return Ok(Some(R::Share(ShareGroupRecord::decode(kind, key, value)?))),
+        17 | 19..=23 => return Ok(Some(R::Streams(StreamsGroupRecord::decode(kind, key, value)?))),
+        _ => return Ok(None),
     }
     let group = GroupId::new(key.text()?);
     Ok(Some(match kind {

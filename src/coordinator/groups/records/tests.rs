@@ -58,11 +58,14 @@ fn hex(text: &str) -> Vec<u8> {
 #[test]
 fn kafkas_records_decode_as_in_kafka() {
     for golden in Golden::all() {
-        let Some(record) = golden.decode() else {
-            assert!(golden.kind() > 8 && golden.kind() != 16, "{}", golden.line);
+        let record = golden.decode();
+        // The tests of share and streams groups check their own records.
+        let is_checked_here = golden.kind() <= 8 || golden.kind() == 16;
+        let (Some(record), true) = (&record, is_checked_here) else {
+            assert!(!is_checked_here, "{}", golden.line);
             continue;
         };
-        let (key, value) = as_kafka_prints(&record);
+        let (key, value) = as_kafka_prints(record);
         assert_eq!(key, golden.line["keyData"], "{}", golden.line);
         // The value of type 4 is ignored.
         let expected = golden.line.get("data").filter(|_| golden.kind() != 4);
@@ -177,6 +180,7 @@ fn as_kafka_prints(record: &GroupRecord) -> (Value, Value) {
     let member_key = |group: &GroupId, member: &MemberId| json!({"groupId": group.as_str(), "memberId": member.as_str()});
     let group_key = |group: &GroupId| json!({"groupId": group.as_str()});
     match record {
+        R::Share(_) | R::Streams(_) => panic!("{record:?}"),
         R::OffsetCommit { group, topic, partition, value } => (
             json!({"group": group.as_str(), "topic": topic.as_str(), "partition": partition.get()}),
             value.as_ref().map_or(Value::Null, offset),

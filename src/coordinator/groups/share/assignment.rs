@@ -11,7 +11,8 @@ use highwater_types::{TopicId, TopicName};
 
 use super::group::ShareGroup;
 use super::records::{ShareAssignmentValue, ShareEpochValue, ShareGroupEntry};
-use super::{ShareTurn, write};
+use super::write;
+use crate::groups::GroupTurn;
 use crate::groups::consumer::metadata_hash;
 use crate::groups::consumer::partitions::{self, Target, TopicIdPartition};
 use crate::groups::consumer::records::{TargetAssignmentValue, TargetMemberValue};
@@ -19,8 +20,8 @@ use crate::{GroupId, MemberId};
 
 /// Bumps the group epoch if the members, the subscribed topics or the assignable partitions have
 /// changed. Returns true if it did.
-pub(super) fn refresh_epoch(turn: &mut ShareTurn<'_>, id: &GroupId, members_changed: bool) -> bool {
-    let Some(group) = turn.hard().get(id.as_str()) else { return false };
+pub(super) fn refresh_epoch(turn: &mut GroupTurn<'_>, id: &GroupId, members_changed: bool) -> bool {
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return false };
     let hash = metadata_hash::of_group(turn.image, group.subscribed_topics(turn.image).into_iter());
     let has_changed = members_changed
         || hash != group.metadata.metadata_hash
@@ -48,11 +49,11 @@ fn targeted(group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
 /// returns the milliseconds that are left. While the memory pool is full, a larger assignment is
 /// postponed too.
 pub(super) fn update_target(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     interval_ms: i32,
 ) -> Option<i32> {
-    let group = turn.hard().get(id.as_str()).filter(|group| group.needs_assignment())?;
+    let group = turn.hard().share.get(id.as_str()).filter(|group| group.needs_assignment())?;
     if let Some(left_ms) = interval_left_ms(turn, group, interval_ms) {
         return Some(left_ms);
     }
@@ -75,7 +76,7 @@ pub(super) fn update_target(
 
 /// Applies `share.assignment.interval.ms`, except to the first partitions of a group, which would
 /// otherwise always wait for it. A timestamp in the future means that the clock has stepped back.
-fn interval_left_ms(turn: &ShareTurn<'_>, group: &ShareGroup, interval_ms: i32) -> Option<i32> {
+fn interval_left_ms(turn: &GroupTurn<'_>, group: &ShareGroup, interval_ms: i32) -> Option<i32> {
     let elapsed_ms =
         turn.now.wall.get().saturating_sub(group.target_epoch.assignment_timestamp.get());
     let elapsed_ms = i32::try_from(elapsed_ms)
@@ -126,12 +127,12 @@ fn of_topic(sorted: &[TopicIdPartition], topic: TopicId) -> &[TopicIdPartition] 
 /// Moves a member to its target, without the topics that it no longer subscribes to. Returns true
 /// if its partitions changed.
 pub(super) fn reconcile(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
     epoch_was_bumped: bool,
 ) -> bool {
-    let Some(group) = turn.hard().get(id.as_str()) else { return false };
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return false };
     let current = group.current_of(member);
     let member_epoch = group.target_epoch.assignment_epoch;
     let has_new_epoch = current.epoch != member_epoch;

@@ -3,54 +3,52 @@
 use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{Offset, TopicId, Uuid};
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::GroupId;
-use crate::groups::Call;
+use crate::groups::commands::text;
 use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::{Call, Client, GroupReply};
+use crate::request::commands;
 
-/// A command for one share group.
-#[derive(Debug)]
-pub enum ShareGroupCommand {
-    /// ShareGroupHeartbeat.
-    Heartbeat(Call<ShareGroupHeartbeatRequest>),
-    /// ShareGroupDescribe.
-    Describe(GroupId),
-    /// Lists the partitions that have share state; none if the group does not exist.
-    ListPartitions(GroupId),
-    /// Changes the share state of a group without members. Responds when that state is durable.
-    Administer(GroupId, ShareAdministration),
-    /// The result of a [`StateChanges`] effect.
-    StateChanged { group: GroupId, operation: Uuid, result: Result<(), ShareGroupError> },
+commands! {
+    /// A command for one share group.
+    #[derive(Debug)]
+    enum ShareGroupCommand -> ShareGroupReply {
+        Heartbeat(Call<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
+        Describe(GroupId) -> DescribedGroup,
+        /// Lists the partitions that have share state, in ascending order; none if the group does
+        /// not exist.
+        ListPartitions(GroupId) -> Vec<TopicIdPartition>,
+        /// AlterShareGroupOffsets, which creates the group if necessary.
+        ResetOffsets {
+            group: GroupId,
+            /// `None` applies `share.auto.offset.reset` at the next fetch.
+            offsets: Vec<(TopicIdPartition, Option<Offset>)>,
+        } -> Result<(), ShareGroupError>,
+        /// DeleteShareGroupOffsets. Returns the topics that had offsets, in ascending order.
+        DeleteOffsets {
+            group: GroupId,
+            topics: Vec<TopicId>,
+        } -> Result<Vec<TopicId>, ShareGroupError>,
+        /// The result of a [`StateChanges`] effect.
+        StateChanged {
+            group: GroupId,
+            operation: Uuid,
+            result: Result<(), ShareGroupError>,
+        },
+    }
 }
 
-/// An administrator's request.
+/// A change to the share state of a group without members. The reply waits until it is durable.
 #[derive(Debug)]
-pub enum ShareAdministration {
-    /// AlterShareGroupOffsets, which creates the group if necessary. `None` applies
-    /// `share.auto.offset.reset` at the next fetch.
+pub(super) enum Administration {
     ResetOffsets(Vec<(TopicIdPartition, Option<Offset>)>),
-    /// DeleteShareGroupOffsets.
     DeleteOffsets(Vec<TopicId>),
-    /// DeleteGroups.
     DeleteGroup,
-}
-
-/// The response to a [`ShareGroupCommand`].
-#[derive(Debug)]
-pub enum ShareGroupReply {
-    Heartbeat(ShareGroupHeartbeatResponse),
-    Describe(DescribedGroup),
-    /// In ascending order.
-    Partitions(Vec<TopicIdPartition>),
-    OffsetsReset(Result<(), ShareGroupError>),
-    /// The requested topics that had offsets, in ascending order.
-    OffsetsDeleted(Result<Vec<TopicId>, ShareGroupError>),
-    GroupDeleted(Result<(), ShareGroupError>),
-    /// The response to [`ShareGroupCommand::StateChanged`].
-    Accepted,
 }
 
 /// An effect: changes to share state, whose result returns as [`ShareGroupCommand::StateChanged`].
@@ -162,31 +160,33 @@ impl ShareGroupError {
     }
 }
 
-impl ShareGroupCommand {
+impl requests::Heartbeat {
     /// A heartbeat of a member inside the broker. One that joins must name its topics.
-    pub fn heartbeat(
-        client: crate::groups::Client,
+    pub fn new(
+        client: Client,
         group: &str,
         member: &str,
         epoch: i32,
         topics: Option<&[String]>,
     ) -> Self {
-        let text = |text: &str| StrBytes::from_string(text.to_owned());
         let topics = topics.map(|names| names.iter().map(|name| text(name).into()).collect());
         let request = ShareGroupHeartbeatRequest::default()
             .with_group_id(text(group).into())
             .with_member_id(text(member))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names(topics);
-        Self::Heartbeat(Call { version: 1, client, request })
+        Self(Call::new(1, client, request))
     }
+}
 
+impl ShareGroupCommand {
     pub fn group_id(&self) -> &str {
         match self {
             Self::Heartbeat(call) => &call.request.group_id,
             Self::Describe(group)
             | Self::ListPartitions(group)
-            | Self::Administer(group, _)
+            | Self::ResetOffsets { group, .. }
+            | Self::DeleteOffsets { group, .. }
             | Self::StateChanged { group, .. } => group.as_str(),
         }
     }
@@ -202,24 +202,28 @@ impl ShareGroupCommand {
 
     /// The response if the id belongs to a group of another type. `None` if the command must be
     /// executed all the same.
-    pub(crate) fn reply_for_other_type(&self) -> Option<ShareGroupReply> {
+    pub(crate) fn reply_for_other_type(&self) -> Option<GroupReply> {
         let error = ShareGroupError::OtherGroupType(self.group_id().into());
-        Some(match self {
+        Some(GroupReply::Share(match self {
             Self::Heartbeat(_) => ShareGroupReply::Heartbeat(error.heartbeat_response()),
             Self::Describe(_) => ShareGroupReply::Describe(error.described_group()),
-            Self::ListPartitions(_) => ShareGroupReply::Partitions(Vec::new()),
-            Self::Administer(_, request) => request.failure(error),
+            Self::ListPartitions(_) => ShareGroupReply::ListPartitions(Vec::new()),
+            Self::ResetOffsets { .. } => ShareGroupReply::ResetOffsets(Err(error)),
+            Self::DeleteOffsets { .. } => ShareGroupReply::DeleteOffsets(Err(error)),
             Self::StateChanged { .. } => return None,
-        })
+        }))
     }
 }
 
-impl ShareAdministration {
-    pub(super) fn failure(&self, error: ShareGroupError) -> ShareGroupReply {
+impl Administration {
+    pub(super) fn failure(&self, error: ShareGroupError) -> GroupReply {
         match self {
-            Self::ResetOffsets(_) => ShareGroupReply::OffsetsReset(Err(error)),
-            Self::DeleteOffsets(_) => ShareGroupReply::OffsetsDeleted(Err(error)),
-            Self::DeleteGroup => ShareGroupReply::GroupDeleted(Err(error)),
+            Self::ResetOffsets(_) => GroupReply::Share(ShareGroupReply::ResetOffsets(Err(error))),
+            Self::DeleteOffsets(_) => GroupReply::Share(ShareGroupReply::DeleteOffsets(Err(error))),
+            Self::DeleteGroup => {
+                let code = error.code().number();
+                GroupReply::DeleteGroup(DeletableGroupResult::default().with_error_code(code))
+            }
         }
     }
 

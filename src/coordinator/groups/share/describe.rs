@@ -8,12 +8,13 @@ use kafka_protocol::messages::share_group_describe_response::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid as WireUuid;
 
+use super::assignment;
 use super::commands::ShareGroupError;
 use super::group::ShareGroup;
 use super::records::ShareMemberValue;
-use super::{ShareTurn, assignment};
-use crate::groups::check_response_size;
+use crate::groups::commands::text;
 use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::{GroupTurn, check_response_size};
 use crate::{GroupId, MemberId};
 
 /// The response repeats the name of each subscribed topic in the assignment, so it can be larger
@@ -21,8 +22,8 @@ use crate::{GroupId, MemberId};
 const RESPONSE_BYTES_PER_STATE_BYTE: usize = 2;
 
 /// The caller sets the group id.
-pub(super) fn describe(turn: &ShareTurn<'_>, id: &GroupId) -> DescribedGroup {
-    let Some(group) = turn.hard().get(id.as_str()) else {
+pub(super) fn describe(turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
+    let Some(group) = turn.hard().share.get(id.as_str()) else {
         return ShareGroupError::UnknownGroup(id.clone()).described_group();
     };
     let bytes = group.bytes() * RESPONSE_BYTES_PER_STATE_BYTE;
@@ -68,8 +69,4 @@ fn assignment(image: &Image, assigned: &[TopicIdPartition]) -> Assignment {
         Some(described.with_partitions(chunk.iter().map(|at| at.partition.get()).collect()))
     });
     Assignment::default().with_topic_partitions(topics.collect())
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

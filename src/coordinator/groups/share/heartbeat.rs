@@ -16,13 +16,11 @@ use uuid::Uuid as WireUuid;
 use super::commands::ShareGroupError;
 use super::group::{ShareGroup, TOPIC_BYTES, subscription_bytes};
 use super::records::{ShareGroupEntry, ShareMemberValue};
-use super::{
-    ShareGroupTimer, ShareGroups, ShareTurn, assignment, operations, state_partitions, write,
-};
-use crate::groups::Call;
+use super::{ShareGroups, assignment, operations, state_partitions, write};
 use crate::groups::consumer::member::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::TargetAssignmentValue;
+use crate::groups::{Call, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 type Request = ShareGroupHeartbeatRequest;
@@ -39,14 +37,16 @@ const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(super) fn handle(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     call: &Call<Request>,
 ) -> Response {
     let response = validate(turn, &call.request).and_then(|()| {
         let member = MemberId::new(&call.request.member_id);
         let response = match call.request.member_epoch {
-            0 if !turn.hard().contains(id.as_str()) && !operations::admit_state(turn, id, 1) => {
+            0 if !turn.hard().share.contains(id.as_str())
+                && !operations::admit_state(turn, id, 1) =>
+            {
                 return Err(ShareGroupError::StateUnavailable);
             }
             LEAVE_EPOCH => leave(turn, id, &member)?,
@@ -57,7 +57,7 @@ pub(super) fn handle(
     response.unwrap_or_else(|error| error.heartbeat_response())
 }
 
-fn validate(turn: &ShareTurn<'_>, request: &Request) -> Result<(), ShareGroupError> {
+fn validate(turn: &GroupTurn<'_>, request: &Request) -> Result<(), ShareGroupError> {
     let require = |holds: bool, otherwise| {
         if holds { Ok(()) } else { Err(ShareGroupError::InvalidRequest(otherwise)) }
     };
@@ -82,13 +82,13 @@ fn validate(turn: &ShareTurn<'_>, request: &Request) -> Result<(), ShareGroupErr
 
 fn join_or_stay(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
     call: &Call<Request>,
 ) -> Result<Response, ShareGroupError> {
     let settings = shard.settings_of(turn, id);
-    admit(turn.hard().get(id.as_str()), id, &call.request, settings.members_max)?;
+    admit(turn.hard().share.get(id.as_str()), id, &call.request, settings.members_max)?;
     let resubscribed = update_member(turn, id, member, call);
     let needs_refresh = resubscribed || !shard.activity(id).is_refreshed;
     let bumped = needs_refresh && assignment::refresh_epoch(turn, id, resubscribed);
@@ -102,7 +102,8 @@ fn join_or_stay(
     }
     renew_session(shard, turn, id, member.clone());
 
-    let group = turn.hard().get(id.as_str()).expect("the member's record has created the group");
+    let group =
+        turn.hard().share.get(id.as_str()).expect("the member's record has created the group");
     let activity = shard.activity(id);
     let awaits_state = !activity.operations.is_idle()
         && (!activity.is_refreshed || !group.partitions.initializing.is_empty());
@@ -147,12 +148,12 @@ fn admit(
 
 /// Records the member's metadata if it is new or different. Returns true if its topics changed.
 fn update_member(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
     Call { client, request, .. }: &Call<Request>,
 ) -> bool {
-    let known = turn.hard().get(id.as_str()).and_then(|group| group.members.get(member));
+    let known = turn.hard().share.get(id.as_str()).and_then(|group| group.members.get(member));
     let rack = request.rack_id.as_deref().or_else(|| known?.rack_id.as_deref());
     let topics = request.subscribed_topic_names.as_ref().map(|names| {
         // No topic can have an invalid name.
@@ -184,12 +185,12 @@ fn update_member(
 
 pub(super) fn renew_session(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: MemberId,
 ) {
     let timeout_ms = shard.settings_of(turn, id).session_timeout_ms;
-    turn.set_timer(ShareGroupTimer::Session(id.clone(), member), timeout_ms.into());
+    turn.set_timer(GroupTimer::ShareSession(id.clone(), member), timeout_ms.into());
 }
 
 fn to_assignment(assigned: &[TopicIdPartition]) -> Assignment {
@@ -202,11 +203,11 @@ fn to_assignment(assigned: &[TopicIdPartition]) -> Assignment {
 }
 
 fn leave(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
 ) -> Result<Response, ShareGroupError> {
-    let group = turn.hard().get(id.as_str());
+    let group = turn.hard().share.get(id.as_str());
     if !group.ok_or_else(|| ShareGroupError::UnknownGroup(id.clone()))?.members.contains_key(member)
     {
         return Err(ShareGroupError::UnknownMember {
@@ -220,13 +221,14 @@ fn leave(
 
 /// Removes a member that has left or timed out. The others get its partitions with their next
 /// heartbeats.
-pub(super) fn remove_member(turn: &mut ShareTurn<'_>, id: &GroupId, member: &MemberId) {
-    turn.cancel_timer(&ShareGroupTimer::Session(id.clone(), member.clone()));
+pub(super) fn remove_member(turn: &mut GroupTurn<'_>, id: &GroupId, member: &MemberId) {
+    turn.cancel_timer(&GroupTimer::ShareSession(id.clone(), member.clone()));
     write(turn, id, ShareGroupEntry::Current(member.clone(), None));
     write(turn, id, ShareGroupEntry::Target(member.clone(), None));
     write(turn, id, ShareGroupEntry::Member(member.clone(), None));
     assignment::refresh_epoch(turn, id, true);
-    if let Some(group) = turn.hard().get(id.as_str()).filter(|group| group.members.is_empty()) {
+    if let Some(group) = turn.hard().share.get(id.as_str()).filter(|group| group.members.is_empty())
+    {
         // Without a timestamp, the next member is assigned its partitions without a delay.
         let value = TargetAssignmentValue {
             assignment_epoch: group.metadata.epoch,

@@ -7,8 +7,7 @@
 //! A partition is assigned only once it has share state, which another coordinator stores.
 //! `operations` creates, resets and deletes that state through effects.
 //!
-//! Start reading at `heartbeat`. `group_shard` runs this state machine beside the other group
-//! types, and keeps their ids apart.
+//! Start reading at `heartbeat`.
 
 mod assignment;
 mod commands;
@@ -27,14 +26,16 @@ use std::sync::Arc;
 use highwater_observe::info;
 use highwater_types::TopicId;
 
+use self::commands::Administration;
 use self::operations::OperationQueue;
 use self::records::{ShareGroupEntry, ShareGroupRecord};
 pub use super::consumer::partitions::TopicIdPartition;
-use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use super::{GroupRecord, GroupReply, GroupTurn, GroupsHard};
+use crate::machine::Token;
 use crate::{Footprint, GroupId, MemberId};
 pub use commands::{
-    MembershipSettings, ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply,
-    ShareSettingsSource, StateChange, StateChanges,
+    MembershipSettings, ShareGroupCommand, ShareGroupError, ShareGroupReply, ShareSettingsSource,
+    StateChange, StateChanges, requests,
 };
 pub(crate) use group::ShareGroupsHard;
 
@@ -50,12 +51,10 @@ const SLOW_TOPICS: usize = 1_000;
 /// The soft state of one group, with its map entry.
 const ACTIVITY_BYTES: usize = 2 * size_of::<(GroupId, Activity)>();
 
-type ShareTurn<'a> = Turn<'a, ShareGroups>;
-
 /// The soft state of the share groups in one shard.
 #[derive(Debug)]
 pub struct ShareGroups {
-    settings: Arc<dyn ShareSettingsSource>,
+    pub(super) settings: Arc<dyn ShareSettingsSource>,
     /// The groups that have members or unfinished operations.
     active: HashMap<GroupId, Activity>,
     /// The memory of the requests that wait in the groups' queues.
@@ -74,15 +73,6 @@ struct Activity {
     operations: OperationQueue,
 }
 
-/// Identifies a timer of a share group.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum ShareGroupTimer {
-    /// The session timeout of a member.
-    Session(GroupId, MemberId),
-    /// The end of the backoff after a failed change of share state.
-    Retry(GroupId),
-}
-
 impl ShareGroups {
     pub fn new(settings: Arc<dyn ShareSettingsSource>) -> Self {
         Self {
@@ -97,79 +87,79 @@ impl ShareGroups {
         self.active.entry(group.clone()).or_default()
     }
 
-    fn settings_of(&mut self, turn: &ShareTurn<'_>, group: &GroupId) -> MembershipSettings {
+    fn settings_of(&mut self, turn: &GroupTurn<'_>, group: &GroupId) -> MembershipSettings {
         let cached = &mut self.active.entry(group.clone()).or_default().settings;
         *cached.get_or_insert_with(|| self.settings.resolve(turn.image, group.as_str()))
     }
 
     /// Drops the soft state of a group that has neither members nor unfinished operations.
-    fn release_if_idle(&mut self, hard: &ShareGroupsHard, id: &GroupId) {
-        let has_members = hard.get(id.as_str()).is_some_and(|group| !group.members.is_empty());
+    fn release_if_idle(&mut self, hard: &GroupsHard, id: &GroupId) {
+        let has_members =
+            hard.share.get(id.as_str()).is_some_and(|group| !group.members.is_empty());
         if !has_members && self.active.get(id).is_some_and(|activity| activity.operations.is_idle())
         {
             self.active.remove(id);
         }
     }
-}
 
-fn write(turn: &mut ShareTurn<'_>, group: &GroupId, entry: ShareGroupEntry) {
-    turn.write(ShareGroupRecord { group: group.clone(), entry });
-}
-
-impl Machine for ShareGroups {
-    type Command = ShareGroupCommand;
-    type Reply = ShareGroupReply;
-    type Record = ShareGroupRecord;
-    type Hard = ShareGroupsHard;
-    type Timer = ShareGroupTimer;
-    type Errand = StateChanges;
-
-    fn decide(&mut self, turn: &mut ShareTurn<'_>, command: ShareGroupCommand, token: Token) {
+    pub(super) fn decide(
+        &mut self,
+        turn: &mut GroupTurn<'_>,
+        command: ShareGroupCommand,
+        token: Token,
+    ) {
         let id = GroupId::new(command.group_id());
         match command {
             ShareGroupCommand::Heartbeat(call) => {
                 let response = heartbeat::handle(self, turn, &id, &call);
-                turn.respond(token, ShareGroupReply::Heartbeat(response));
+                turn.respond(token, GroupReply::Share(ShareGroupReply::Heartbeat(response)));
             }
             ShareGroupCommand::Describe(_) => {
                 let described = describe::describe(turn, &id);
-                turn.respond(token, ShareGroupReply::Describe(described));
+                turn.respond(token, GroupReply::Share(ShareGroupReply::Describe(described)));
             }
             ShareGroupCommand::ListPartitions(_) => {
-                let partitions = turn.hard().initialized_partitions(id.as_str()).collect();
-                turn.respond(token, ShareGroupReply::Partitions(partitions));
+                let partitions = turn.hard().share.initialized_partitions(id.as_str()).collect();
+                turn.respond(token, GroupReply::Share(ShareGroupReply::ListPartitions(partitions)));
             }
-            ShareGroupCommand::Administer(_, request) => {
-                operations::enqueue(self, turn, &id, request, token);
+            ShareGroupCommand::ResetOffsets { offsets, .. } => {
+                operations::enqueue(self, turn, &id, Administration::ResetOffsets(offsets), token);
+            }
+            ShareGroupCommand::DeleteOffsets { topics, .. } => {
+                operations::enqueue(self, turn, &id, Administration::DeleteOffsets(topics), token);
             }
             ShareGroupCommand::StateChanged { operation, result, .. } => {
                 operations::complete(self, turn, &id, operation, result);
-                turn.respond(token, ShareGroupReply::Accepted);
+                turn.respond(token, GroupReply::Share(ShareGroupReply::StateChanged));
             }
         }
         self.release_if_idle(turn.hard(), &id);
     }
 
-    fn expired(&mut self, turn: &mut ShareTurn<'_>, timer: ShareGroupTimer) {
-        let id = match timer {
-            ShareGroupTimer::Session(id, member) => {
-                info!(group = ?id, ?member, "removing share group member after its session timeout");
-                heartbeat::remove_member(turn, &id, &member);
-                id
-            }
-            ShareGroupTimer::Retry(id) => {
-                operations::advance(self, turn, &id);
-                id
-            }
-        };
-        self.release_if_idle(turn.hard(), &id);
+    /// Responds when the share state of the group is deleted.
+    pub(super) fn delete_group(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId, token: Token) {
+        operations::enqueue(self, turn, id, Administration::DeleteGroup, token);
+        self.release_if_idle(turn.hard(), id);
     }
 
-    fn loaded(&mut self, turn: &mut ShareTurn<'_>) {
+    pub(super) fn expire(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId, member: &MemberId) {
+        info!(group = ?id, ?member, "removing share group member after its session timeout");
+        heartbeat::remove_member(turn, id, member);
+        self.release_if_idle(turn.hard(), id);
+    }
+
+    /// Repeats an operation that has failed.
+    pub(super) fn retry(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) {
+        operations::advance(self, turn, id);
+        self.release_if_idle(turn.hard(), id);
+    }
+
+    pub(super) fn loaded(&mut self, turn: &mut GroupTurn<'_>) {
         self.removed_topics = Arc::clone(&turn.image.removed_topics);
         state_partitions::forget_deleted_topics(self, turn);
-        for id in turn.hard().ids_where(|group| group.needs_resuming()) {
-            let members = turn.hard().get(id.as_str()).map(|group| group.members.keys().cloned());
+        for id in turn.hard().share.ids_where(|group| group.needs_resuming()) {
+            let members =
+                turn.hard().share.get(id.as_str()).map(|group| group.members.keys().cloned());
             let members: Vec<_> = members.into_iter().flatten().collect();
             for member in members {
                 heartbeat::renew_session(self, turn, &id, member);
@@ -179,7 +169,7 @@ impl Machine for ShareGroups {
         }
     }
 
-    fn image_changed(&mut self, turn: &mut ShareTurn<'_>) {
+    pub(super) fn image_changed(&mut self, turn: &mut GroupTurn<'_>) {
         for activity in self.active.values_mut() {
             activity.settings = None;
             activity.is_refreshed = false;
@@ -190,40 +180,11 @@ impl Machine for ShareGroups {
         }
     }
 
-    fn apply(hard: &mut ShareGroupsHard, entry: &Entry<ShareGroupRecord>) {
-        if let Entry::Record(record) = entry {
-            hard.apply(record);
-        }
-    }
-
-    fn encode(record: &ShareGroupRecord) -> KeyValue {
-        record.encode()
-    }
-
-    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, InvalidRecord> {
-        ShareGroupRecord::decode(key, value)
-    }
-
-    fn state_bytes(&self, hard: &ShareGroupsHard) -> usize {
+    pub(super) fn state_bytes(&self, hard: &ShareGroupsHard) -> usize {
         hard.bytes() + self.active.len() * ACTIVITY_BYTES + self.queued.bytes()
     }
 
-    fn grows(&self, hard: &ShareGroupsHard, command: &ShareGroupCommand) -> bool {
-        let group = hard.get(command.group_id());
-        match command {
-            ShareGroupCommand::Heartbeat(call) => heartbeat::grows(group, &call.request),
-            ShareGroupCommand::Administer(_, ShareAdministration::ResetOffsets(offsets)) => group
-                .is_none_or(|group| {
-                    offsets.iter().any(|(at, _)| !group.partitions.initialized.contains(at))
-                }),
-            ShareGroupCommand::Administer(..)
-            | ShareGroupCommand::Describe(_)
-            | ShareGroupCommand::ListPartitions(_)
-            | ShareGroupCommand::StateChanged { .. } => false,
-        }
-    }
-
-    fn is_slow(&self, hard: &ShareGroupsHard, command: &ShareGroupCommand, _: Now) -> bool {
+    pub(super) fn is_slow(&self, hard: &ShareGroupsHard, command: &ShareGroupCommand) -> bool {
         let id = command.group_id();
         let group = hard.get(command.group_id());
         let is_large = group.is_some_and(|group| {
@@ -237,4 +198,22 @@ impl Machine for ShareGroups {
             && self.active.get(id).is_some_and(|activity| activity.is_refreshed);
         topics >= Some(SLOW_TOPICS) || is_large && !is_routine
     }
+}
+
+pub(super) fn grows(hard: &ShareGroupsHard, command: &ShareGroupCommand) -> bool {
+    let group = hard.get(command.group_id());
+    match command {
+        ShareGroupCommand::Heartbeat(call) => heartbeat::grows(group, &call.request),
+        ShareGroupCommand::ResetOffsets { offsets, .. } => group.is_none_or(|group| {
+            offsets.iter().any(|(at, _)| !group.partitions.initialized.contains(at))
+        }),
+        ShareGroupCommand::DeleteOffsets { .. }
+        | ShareGroupCommand::Describe(_)
+        | ShareGroupCommand::ListPartitions(_)
+        | ShareGroupCommand::StateChanged { .. } => false,
+    }
+}
+
+fn write(turn: &mut GroupTurn<'_>, group: &GroupId, entry: ShareGroupEntry) {
+    turn.write(GroupRecord::Share(ShareGroupRecord { group: group.clone(), entry }));
 }

@@ -13,15 +13,16 @@ use std::collections::{BTreeSet, VecDeque};
 use highwater_types::{TopicId, Uuid};
 
 use super::commands::{
-    ShareAdministration, ShareGroupError, ShareGroupReply, StateChange, StateChanges,
+    Administration, ShareGroupError, ShareGroupReply, StateChange, StateChanges,
 };
 use super::group::FIRST_EPOCH;
 use super::records::ShareGroupEntry;
 use super::state_partitions::{self, StatePartitions, partitions_of};
-use super::{ShareGroupTimer, ShareGroups, ShareTurn, write};
+use super::{ShareGroups, write};
 use crate::GroupId;
 use crate::footprint::FootprintPart;
 use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::{GroupEffect, GroupReply, GroupTimer, GroupTurn};
 use crate::machine::Token;
 use crate::share_state::StoredStates;
 
@@ -57,7 +58,7 @@ enum Purpose {
 
 #[derive(Debug)]
 struct Request {
-    administration: ShareAdministration,
+    administration: Administration,
     token: Token,
     _memory: FootprintPart,
 }
@@ -74,9 +75,9 @@ impl OperationQueue {
 /// Queues the request of an administrator.
 pub(super) fn enqueue(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
-    administration: ShareAdministration,
+    administration: Administration,
     token: Token,
 ) {
     let mut memory = shard.queued.part();
@@ -86,7 +87,7 @@ pub(super) fn enqueue(
     }
     memory.add(size_of::<Request>() + administration.bytes());
     queued.push_back(Request { administration, token, _memory: memory });
-    turn.cancel_timer(&ShareGroupTimer::Retry(id.clone()));
+    turn.cancel_timer(&GroupTimer::ShareRetry(id.clone()));
     advance(shard, turn, id);
 }
 
@@ -94,10 +95,10 @@ pub(super) fn enqueue(
 /// that must wait for another operation or for memory.
 pub(super) fn initialize_subscribed(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
 ) -> bool {
-    let Some(group) = turn.hard().get(id.as_str()) else { return true };
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return true };
     let known = &group.partitions;
     let subscribed =
         group.subscribed_topics(turn.image).into_iter().flat_map(|topic| partitions_of(topic));
@@ -116,22 +117,23 @@ pub(super) fn initialize_subscribed(
 }
 
 /// Admits the state of all new partitions at once, so that a change is never left half made.
-pub(super) fn admit_state(turn: &ShareTurn<'_>, id: &GroupId, partitions: usize) -> bool {
+pub(super) fn admit_state(turn: &GroupTurn<'_>, id: &GroupId, partitions: usize) -> bool {
     turn.admit_lasting(partitions * StoredStates::entry_bytes(id.as_str()))
 }
 
 /// Starts the next operation, unless one is running or has just failed.
-pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &GroupId) {
+pub(super) fn advance(shard: &mut ShareGroups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let queue = &mut shard.activity(id).operations;
-    if queue.running.is_some() || turn.has_timer(&ShareGroupTimer::Retry(id.clone())) {
+    if queue.running.is_some() || turn.has_timer(&GroupTimer::ShareRetry(id.clone())) {
         return;
     }
-    if turn.hard().get(id.as_str()).is_some_and(|group| !group.partitions.deleting.is_empty()) {
+    if turn.hard().share.get(id.as_str()).is_some_and(|group| !group.partitions.deleting.is_empty())
+    {
         let changes = deletions(turn, id);
         return start(queue, turn, id, changes, Purpose::ResumeDeletion);
     }
     while let Some(mut request) = queue.queued.pop_front() {
-        let before = turn.hard().get(id.as_str()).map(|group| group.partitions.clone());
+        let before = turn.hard().share.get(id.as_str()).map(|group| group.partitions.clone());
         match begin(turn, id, &mut request.administration) {
             Ok(changes) if changes.is_empty() => {
                 let reply = finish(turn, id, request.administration);
@@ -144,7 +146,7 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
             Err(error) => turn.respond(request.token, request.administration.failure(error)),
         }
     }
-    let Some(group) = turn.hard().get(id.as_str()) else { return };
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
     let mut missing = group.partitions.initializing.clone();
     if !queue.is_verified && !group.members.is_empty() {
         missing.extend(group.partitions.initialized.iter());
@@ -161,32 +163,33 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
 
 fn start(
     queue: &mut OperationQueue,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     changes: Changes,
     purpose: Purpose,
 ) {
     let operation = turn.new_id();
     let state_epoch =
-        turn.hard().get(id.as_str()).map_or(FIRST_EPOCH, |group| group.metadata).epoch;
-    turn.emit(StateChanges { group: id.clone(), operation, state_epoch, changes });
+        turn.hard().share.get(id.as_str()).map_or(FIRST_EPOCH, |group| group.metadata).epoch;
+    let changes = StateChanges { group: id.clone(), operation, state_epoch, changes };
+    turn.emit(GroupEffect::ChangeShareState(changes));
     queue.running = Some(Running { operation, purpose });
 }
 
 /// Validates a request and records its intent. Topics without offsets are removed from it.
 fn begin(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
-    request: &mut ShareAdministration,
+    request: &mut Administration,
 ) -> Result<Changes, ShareGroupError> {
-    let group = turn.hard().get(id.as_str());
+    let group = turn.hard().share.get(id.as_str());
     if group.is_some_and(|group| !group.members.is_empty()) {
         return Err(ShareGroupError::NotEmpty);
     }
     let known = group.map(|group| group.partitions.topics());
     let known = known.ok_or_else(|| ShareGroupError::UnknownGroup(id.clone()));
     let deleted: BTreeSet<TopicId> = match request {
-        ShareAdministration::ResetOffsets(offsets) => {
+        Administration::ResetOffsets(offsets) => {
             offsets.retain(|(at, _)| turn.image.topic_by_id(at.topic).is_some());
             let has_state =
                 |at| group.is_some_and(|group| group.partitions.initialized.contains(at));
@@ -201,14 +204,14 @@ fn begin(
             state_partitions::update(turn, id, |partitions| partitions.initializing.extend(reset));
             return Ok(offsets.iter().map(|(at, to)| (*at, StateChange::Reset(*to))).collect());
         }
-        ShareAdministration::DeleteOffsets(topics) => {
+        Administration::DeleteOffsets(topics) => {
             let known = known?;
             let deleted: BTreeSet<_> =
                 topics.drain(..).filter(|topic| known.contains(topic)).collect();
             topics.extend(&deleted);
             deleted
         }
-        ShareAdministration::DeleteGroup => known?,
+        Administration::DeleteGroup => known?,
     };
     state_partitions::update(turn, id, |partitions| {
         partitions.retain_topics(|topic| !deleted.contains(&topic));
@@ -218,9 +221,9 @@ fn begin(
 }
 
 /// The record names only the topics that are being deleted, so this covers all their partitions.
-fn deletions(turn: &ShareTurn<'_>, id: &GroupId) -> Changes {
+fn deletions(turn: &GroupTurn<'_>, id: &GroupId) -> Changes {
     let deleting =
-        turn.hard().get(id.as_str()).into_iter().flat_map(|group| &group.partitions.deleting);
+        turn.hard().share.get(id.as_str()).into_iter().flat_map(|group| &group.partitions.deleting);
     let topics = deleting.filter_map(|topic| turn.image.topic_by_id(*topic));
     topics.flat_map(|topic| partitions_of(topic)).map(|at| (at, StateChange::Delete)).collect()
 }
@@ -228,7 +231,7 @@ fn deletions(turn: &ShareTurn<'_>, id: &GroupId) -> Changes {
 /// Handles the result of an operation. One that started before the shard was reloaded is ignored.
 pub(super) fn complete(
     shard: &mut ShareGroups,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     operation: Uuid,
     result: Result<(), ShareGroupError>,
@@ -268,7 +271,7 @@ pub(super) fn complete(
 /// Fails all requests, and repeats what has been recorded as intended after a backoff.
 fn retry_later(
     queue: &mut OperationQueue,
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     failed: Purpose,
 ) {
@@ -279,36 +282,37 @@ fn retry_later(
         turn.respond(token, administration.failure(ShareGroupError::StateUnavailable));
     }
     queue.is_verified = false;
-    turn.set_timer(ShareGroupTimer::Retry(id.clone()), RETRY_BACKOFF_MS);
+    turn.set_timer(GroupTimer::ShareRetry(id.clone()), RETRY_BACKOFF_MS);
 }
 
 /// Records the result of a request whose changes are durable.
-fn finish(turn: &mut ShareTurn<'_>, id: &GroupId, request: ShareAdministration) -> ShareGroupReply {
+fn finish(turn: &mut GroupTurn<'_>, id: &GroupId, request: Administration) -> GroupReply {
     match request {
-        ShareAdministration::ResetOffsets(offsets) => {
+        Administration::ResetOffsets(offsets) => {
             state_partitions::update(turn, id, |partitions| {
                 // A topic that was deleted meanwhile is no longer initializing.
                 let reset = offsets.iter().filter_map(|(at, _)| partitions.initializing.take(at));
                 partitions.initialized.extend(reset);
             });
-            ShareGroupReply::OffsetsReset(Ok(()))
+            GroupReply::Share(ShareGroupReply::ResetOffsets(Ok(())))
         }
-        ShareAdministration::DeleteOffsets(topics) => {
+        Administration::DeleteOffsets(topics) => {
             state_partitions::update(turn, id, |partitions| partitions.deleting.clear());
-            ShareGroupReply::OffsetsDeleted(Ok(topics))
+            GroupReply::Share(ShareGroupReply::DeleteOffsets(Ok(topics)))
         }
-        ShareAdministration::DeleteGroup => ShareGroupReply::GroupDeleted(delete_group(turn, id)),
+        Administration::DeleteGroup => delete_group(turn, id),
     }
 }
 
 /// Deletes a group whose state is gone, unless a member has joined meanwhile.
-fn delete_group(turn: &mut ShareTurn<'_>, id: &GroupId) -> Result<(), ShareGroupError> {
-    if turn.hard().get(id.as_str()).is_some_and(|group| !group.members.is_empty()) {
+fn delete_group(turn: &mut GroupTurn<'_>, id: &GroupId) -> GroupReply {
+    if turn.hard().share.get(id.as_str()).is_some_and(|group| !group.members.is_empty()) {
         state_partitions::update(turn, id, |partitions| partitions.deleting.clear());
-        return Err(ShareGroupError::NotEmpty);
+        return Administration::DeleteGroup.failure(ShareGroupError::NotEmpty);
     }
     write(turn, id, ShareGroupEntry::TargetEpoch(None));
     write(turn, id, ShareGroupEntry::StatePartitions(None));
     write(turn, id, ShareGroupEntry::Epoch(None));
-    Ok(())
+    // The caller sets the group id.
+    GroupReply::DeleteGroup(Default::default())
 }

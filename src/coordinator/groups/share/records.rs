@@ -8,9 +8,9 @@ use highwater_types::{PartitionIndex, TopicId, TopicName};
 
 use crate::groups::consumer::records::{TargetAssignmentValue, TargetMemberValue, TargetTopic};
 use crate::groups::record_codec::{
-    DecodeError, RecordValue, ValidNames, decode_value, decode_with, encode_value, key_of,
+    DecodeError, RecordValue, ValidNames, decode_value, encode_value, key_of,
 };
-use crate::machine::{InvalidRecord, KeyValue};
+use crate::machine::KeyValue;
 use crate::{GroupId, MemberId};
 
 /// One record of a share group.
@@ -102,20 +102,13 @@ impl ShareGroupRecord {
         KeyValue { key: key.into_bytes(), value }
     }
 
-    /// Deserializes a record. Returns `None` if it does not belong to a share group.
-    pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, InvalidRecord> {
-        decode_with(key, |kind, key| Self::decode_type(kind, key, value))
-    }
-
-    fn decode_type(
+    /// Deserializes a record of one of these types.
+    pub(in crate::groups) fn decode(
         kind: i16,
         key: &mut StructReader<'_>,
         value: Option<&[u8]>,
-    ) -> Result<Option<Self>, DecodeError> {
+    ) -> Result<Self, DecodeError> {
         use ShareGroupEntry as E;
-        if !matches!(kind, 10..=15) {
-            return Ok(None);
-        }
         let group = GroupId::new(key.text()?);
         let entry = match kind {
             10 => E::Member(key.text()?.into(), decode_value(value)?),
@@ -125,7 +118,7 @@ impl ShareGroupRecord {
             14 => E::Current(key.text()?.into(), decode_value(value)?),
             _ => E::StatePartitions(decode_value(value)?),
         };
-        Ok(Some(Self { group, entry }))
+        Ok(Self { group, entry })
     }
 }
 

@@ -9,8 +9,9 @@ use highwater_types::{Offset, TopicId, TopicName};
 
 use super::group::TOPIC_BYTES;
 use super::records::{NamedPartitions, ShareGroupEntry, StatePartitionsValue};
-use super::{ShareGroups, ShareTurn, write};
+use super::{ShareGroups, write};
 use crate::GroupId;
+use crate::groups::GroupTurn;
 use crate::groups::consumer::partitions::TopicIdPartition;
 
 /// An element of a set, in a node that is half full.
@@ -147,11 +148,11 @@ pub(super) fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicIdPartit
 
 /// Writes a record if `change` alters the partitions of an existing group.
 pub(super) fn update(
-    turn: &mut ShareTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     change: impl FnOnce(&mut StatePartitions),
 ) {
-    let Some(group) = turn.hard().get(id.as_str()) else { return };
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
     let mut partitions = group.partitions.clone();
     change(&mut partitions);
     let StatePartitions { awaited, initialized, .. } = &mut partitions;
@@ -166,8 +167,8 @@ pub(super) fn update(
 }
 
 /// Records the subscribed topics that do not exist yet.
-pub(super) fn await_missing_topics(turn: &mut ShareTurn<'_>, id: &GroupId) {
-    let Some(group) = turn.hard().get(id.as_str()) else { return };
+pub(super) fn await_missing_topics(turn: &mut GroupTurn<'_>, id: &GroupId) {
+    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
     let subscribed = group.members.values().flat_map(|member| &member.subscribed_topic_names);
     let missing = subscribed.filter(|name| turn.image.topic(name.as_str()).is_none());
     let missing: BTreeSet<_> = missing.cloned().collect();
@@ -177,13 +178,15 @@ pub(super) fn await_missing_topics(turn: &mut ShareTurn<'_>, id: &GroupId) {
 }
 
 /// Removes deleted topics from every group. The share coordinator drops their state by itself.
-pub(super) fn forget_deleted_topics(shard: &ShareGroups, turn: &mut ShareTurn<'_>) {
+pub(super) fn forget_deleted_topics(shard: &ShareGroups, turn: &mut GroupTurn<'_>) {
     let image = turn.image;
-    if !turn.hard().topics.has_deleted(image) {
+    if !turn.hard().share.topics.has_deleted(image) {
         return;
     }
     let exists = |topic| image.topic_by_id(topic).is_some();
-    for id in turn.hard().ids_where(|group| !group.partitions.topics().into_iter().all(exists)) {
+    for id in
+        turn.hard().share.ids_where(|group| !group.partitions.topics().into_iter().all(exists))
+    {
         let settings = shard.settings.resolve(image, id.as_str());
         update(turn, &id, |partitions| {
             if settings.new_topics_start_at_zero {

@@ -129,7 +129,7 @@ pub(super) fn fetch_offsets(partitions: Vec<i32>, member: Option<Membership>) ->
 }
 
 pub(super) fn call<R>(version: i16, request: R) -> Call<R> {
-    Call { version, client: Caller { id: "client".into(), host: "/127.0.0.1".into() }, request }
+    Call::new(version, Caller { id: "client".into(), host: "/127.0.0.1".into() }, request)
 }
 
 pub(super) fn group() -> GroupId {

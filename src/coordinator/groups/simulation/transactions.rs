@@ -371,10 +371,10 @@ impl Simulation {
 
     fn run_effects(&mut self) {
         for effect in std::mem::take(&mut self.shard.effects_emitted) {
-            let GroupEffect::VerifyTransaction(sender) = effect;
+            let GroupEffect::VerifyTransaction(sender) = effect else { panic!("{effect:?}") };
             let verdict = self.coordinator.verify(&sender);
             let command = Box::new(move || GroupCommand::TransactionVerified {
-                errand: sender.errand,
+                effect_id: sender.effect_id,
                 producer: sender.producer.id,
                 verdict,
             });

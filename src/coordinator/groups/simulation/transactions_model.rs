@@ -21,7 +21,7 @@ use super::TOPIC;
 use super::client::{call, text};
 use super::transactions::{GROUPS, PARTITIONS};
 use crate::groups::test_groups::TestGroups;
-use crate::groups::{GroupCommand, GroupRecord, GroupReply, Groups, VerifyTransaction};
+use crate::groups::{GroupCommand, GroupRecord, GroupReply, GroupShard, VerifyTransaction};
 use crate::machine::{Machine, TransactionResult, Write};
 use crate::transactions::TransactionError;
 
@@ -243,7 +243,7 @@ impl Oracle {
     }
 
     fn take(&mut self, key: &[u8], value: Option<&[u8]>, by: Option<ProducerId>) {
-        let record = Groups::decode(key, value).expect("our own bytes").expect("a known type");
+        let record = GroupShard::decode(key, value).expect("our own bytes").expect("a known type");
         let GroupRecord::OffsetCommit { group, partition, value, .. } = record else { return };
         let place = (group.as_str().to_owned(), partition.get());
         let Some(value) = value else {

@@ -10,17 +10,17 @@ use super::messages::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, InternalTopic,
     TaskOffset, Topology,
 };
-use super::{StreamsGroups, StreamsTurn, assignor};
-use crate::groups::check_response_size;
+use super::{StreamsGroups, assignor};
+use crate::groups::{GroupTurn, check_response_size};
 use crate::{GroupId, MemberId};
 
 /// The caller sets the group id.
 pub(super) fn describe(
     shard: &StreamsGroups,
-    turn: &StreamsTurn<'_>,
+    turn: &GroupTurn<'_>,
     id: &GroupId,
 ) -> DescribedGroup {
-    let Some(group) = turn.hard().get(id.as_str()) else {
+    let Some(group) = turn.hard().streams.get(id.as_str()) else {
         return failed(&HeartbeatError::UnknownGroup(id.clone()));
     };
     let activity = shard.active.get(id);

@@ -18,13 +18,10 @@ use super::messages::{HeartbeatRequest, Property, Topology};
 use super::records::{NO_TOPOLOGY_EPOCH, StreamsEntry, StreamsEpochValue};
 use super::response::{self, Delay, Outcome};
 use super::tasks::{Role, Tasks};
-use super::{
-    HeartbeatReply, StreamsGroups, StreamsTimer, StreamsTurn, membership, reconciliation, topology,
-    write,
-};
-use crate::groups::Call;
+use super::{HeartbeatReply, StreamsGroups, membership, reconciliation, topology, write};
 use crate::groups::consumer::member::JOIN_EPOCH;
 use crate::groups::consumer::records::TargetAssignmentValue;
+use crate::groups::{Call, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// A heartbeat that will succeed.
@@ -38,7 +35,7 @@ pub(super) struct Checked {
 /// `request` must have passed `admission::validate`, and must not be a leave.
 pub(super) fn check(
     shard: &StreamsGroups,
-    turn: &StreamsTurn<'_>,
+    turn: &GroupTurn<'_>,
     id: &GroupId,
     request: &HeartbeatRequest,
 ) -> Result<Checked, HeartbeatError> {
@@ -53,7 +50,7 @@ pub(super) fn check(
         Some(resolved) => Arc::clone(&resolved.settings),
         None => Arc::new(shard.settings.resolve(turn.image, id.as_str())),
     };
-    let group = turn.hard().get(id.as_str());
+    let group = turn.hard().streams.get(id.as_str());
     let owned = admission::owned_tasks(request);
     let replaced = match (group, request.member_epoch) {
         (None, JOIN_EPOCH) => None,
@@ -94,7 +91,7 @@ fn choose_topology<'a>(
 
 pub(super) fn apply(
     shard: &mut StreamsGroups,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     call: &Call<HeartbeatRequest>,
     Checked { resolved, replaced, owned }: Checked,
@@ -103,7 +100,7 @@ pub(super) fn apply(
     let member = MemberId::new(&call.request.member_id);
     let activity =
         shard.active.entry(id.clone()).or_insert_with(|| Activity::new(&shard.footprint));
-    if turn.hard().get(id.as_str()).is_none_or(|group| group.members.is_empty()) {
+    if turn.hard().streams.get(id.as_str()).is_none_or(|group| group.members.is_empty()) {
         let delay_ms = resolved.settings.initial_rebalance_delay_ms.unsigned_abs();
         activity.delayed_until = turn.now.monotonic + Duration::from_millis(delay_ms.into());
     }
@@ -123,7 +120,7 @@ pub(super) fn apply(
     }
     let delay = update_target(activity, turn, id, &resolved);
     let tasks_changed = reconcile(turn, id, &member, owned.as_ref());
-    let session = StreamsTimer::Session(id.clone(), member.clone());
+    let session = GroupTimer::StreamsSession(id.clone(), member.clone());
     turn.set_timer(session, resolved.settings.session_timeout_ms.into());
 
     let group = group_of(turn, id);
@@ -168,13 +165,13 @@ fn adopt(activity: &mut Activity, group: &StreamsGroup, resolved: Resolved) {
     activity.set_resolved(resolved, 2 * group.topology.as_deref().map_or(0, Wire::heap_bytes));
 }
 
-fn group_of<'a>(turn: &'a StreamsTurn<'_>, id: &GroupId) -> &'a StreamsGroup {
-    turn.hard().get(id.as_str()).expect("the member's record has created the group")
+fn group_of<'a>(turn: &'a GroupTurn<'_>, id: &GroupId) -> &'a StreamsGroup {
+    turn.hard().streams.get(id.as_str()).expect("the member's record has created the group")
 }
 
 /// Bumps the group epoch if anything that the assignment depends on has changed.
 fn update_epoch(
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     Resolved { settings, topology }: &Resolved,
     member_changed: bool,
@@ -208,7 +205,7 @@ fn assignment_configs(settings: &StreamsSettings) -> Vec<Property> {
 /// delay, or for memory if it has more tasks.
 fn update_target(
     activity: &Activity,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     Resolved { settings, topology }: &Resolved,
 ) -> Option<Delay> {
@@ -259,7 +256,7 @@ fn update_target(
 
 /// Returns true if the member's tasks have changed. More tasks wait for memory.
 fn reconcile(
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
     owned: Option<&Tasks>,
@@ -276,7 +273,7 @@ fn reconcile(
     }
     let tasks_changed = next.assigned != known.current.assigned;
     let timeout_ms = known.metadata.rebalance_timeout_ms;
-    let timer = StreamsTimer::Rebalance(id.clone(), member.clone());
+    let timer = GroupTimer::StreamsRebalance(id.clone(), member.clone());
     if next.state == MemberState::Unrevoked {
         turn.set_timer(timer, timeout_ms.into());
     } else {

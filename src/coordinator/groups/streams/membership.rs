@@ -8,24 +8,24 @@ use super::group::Assignment;
 use super::messages::{HeartbeatRequest, HeartbeatResponse};
 use super::records::{StreamsEntry, StreamsEpochValue, StreamsMemberValue};
 use super::tasks::Tasks;
-use super::{StreamsGroups, StreamsTimer, StreamsTurn, write};
-use crate::groups::Call;
+use super::{StreamsGroups, write};
 use crate::groups::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::groups::consumer::records::TargetAssignmentValue;
+use crate::groups::{Call, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Records the sender's metadata if it is new or different, after giving it the place of
 /// `replaced`. Returns true if the group needs a new assignment.
 pub(super) fn update(
     activity: &mut Activity,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     call: &Call<HeartbeatRequest>,
     replaced: Option<&MemberId>,
 ) -> bool {
     let member = MemberId::new(&call.request.member_id);
     let displaces_another = replaced.is_some_and(|old| replace(activity, turn, id, old, &member));
-    let known = turn.hard().get(id.as_str()).and_then(|group| group.members.get(&member));
+    let known = turn.hard().streams.get(id.as_str()).and_then(|group| group.members.get(&member));
     let known = known.map(|known| &known.metadata);
     let updated = updated_metadata(known.cloned().unwrap_or_default(), call);
     if known == Some(&updated) {
@@ -85,12 +85,12 @@ fn updated_metadata(
 /// another member, which is overwritten.
 fn replace(
     activity: &mut Activity,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     old: &MemberId,
     new: &MemberId,
 ) -> bool {
-    let Some(group) = turn.hard().get(id.as_str()) else { return false };
+    let Some(group) = turn.hard().streams.get(id.as_str()) else { return false };
     let displaces_another = old != new && group.members.contains_key(new);
     let member = group.members[old].clone();
     let target = group.target_of(old).to_lists();
@@ -106,11 +106,11 @@ fn replace(
 /// Handles a heartbeat with a negative epoch.
 pub(super) fn leave(
     shard: &mut StreamsGroups,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     request: &HeartbeatRequest,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
-    let group = turn.hard().get(id.as_str());
+    let group = turn.hard().streams.get(id.as_str());
     let group = group.ok_or_else(|| HeartbeatError::UnknownGroup(id.clone()))?;
     let member = MemberId::new(&request.member_id);
     // As in Kafka, the request counts even if its sender has already been removed or fenced.
@@ -120,7 +120,7 @@ pub(super) fn leave(
     let current = &admission::find_member(group, request)?.current;
     if request.member_epoch == STATIC_LEAVE_EPOCH {
         let parked = parked(current).to_value();
-        turn.cancel_timer(&StreamsTimer::Rebalance(id.clone(), member.clone()));
+        turn.cancel_timer(&GroupTimer::StreamsRebalance(id.clone(), member.clone()));
         write(turn, id, StreamsEntry::Current(member, Some(parked)));
     } else {
         remove(shard, turn, id, &member);
@@ -144,11 +144,11 @@ fn parked(current: &Assignment) -> Assignment {
 /// Removes a member that has left or timed out. The next heartbeat reassigns its tasks.
 pub(super) fn remove(
     shard: &mut StreamsGroups,
-    turn: &mut StreamsTurn<'_>,
+    turn: &mut GroupTurn<'_>,
     id: &GroupId,
     member: &MemberId,
 ) {
-    let Some(group) = turn.hard().get(id.as_str()) else { return };
+    let Some(group) = turn.hard().streams.get(id.as_str()) else { return };
     let Some(known) = group.members.get(member) else { return };
     let is_last = group.members.len() == 1;
     let epoch = group.metadata.epoch.saturating_add(1);
@@ -172,9 +172,9 @@ pub(super) fn remove(
     }
 }
 
-fn write_tombstones(turn: &mut StreamsTurn<'_>, id: &GroupId, member: &MemberId) {
-    turn.cancel_timer(&StreamsTimer::Session(id.clone(), member.clone()));
-    turn.cancel_timer(&StreamsTimer::Rebalance(id.clone(), member.clone()));
+fn write_tombstones(turn: &mut GroupTurn<'_>, id: &GroupId, member: &MemberId) {
+    turn.cancel_timer(&GroupTimer::StreamsSession(id.clone(), member.clone()));
+    turn.cancel_timer(&GroupTimer::StreamsRebalance(id.clone(), member.clone()));
     write(turn, id, StreamsEntry::Current(member.clone(), None));
     write(turn, id, StreamsEntry::Target(member.clone(), None));
     write(turn, id, StreamsEntry::Member(member.clone(), None));

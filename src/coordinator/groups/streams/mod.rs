@@ -5,9 +5,8 @@
 //! tasks. Every change of members, topics or assignment settings bumps the group epoch, a target
 //! assignment is computed for that epoch, and each heartbeat reconciles one member towards it.
 //!
-//! Start reading at `heartbeat`. The hard state is in `group_state::streams`, where `offsets` can
-//! see it. `group_shard` runs this state machine beside the other group types. Missing internal
-//! topics are returned with the response, and created by the caller's session.
+//! Start reading at `heartbeat`. Missing internal topics are returned with the response, and
+//! created by the caller's session.
 
 mod activity;
 mod admission;
@@ -40,9 +39,10 @@ use self::activity::Activity;
 use self::group::{GroupState, MemberState, StreamsGroup, StreamsGroupsHard};
 use self::messages::{DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic};
 use self::records::{StreamsEntry, StreamsGroupRecord};
-use super::Call;
 use super::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use super::{Call, GroupRecord, GroupReply, GroupTimer, GroupTurn};
+use crate::machine::Token;
+use crate::request::commands;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use admission::HeartbeatError;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
@@ -59,8 +59,6 @@ const SLOW_PARTITIONS: usize = 2_000;
 /// How much a known member's metadata may grow while memory is exhausted.
 const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
-type StreamsTurn<'a> = Turn<'a, StreamsGroups>;
-
 /// Resolves the settings of a group against a metadata image.
 pub trait StreamsSettingsSource: Debug + Send + Sync {
     fn resolve(&self, image: &Image, group: &str) -> StreamsSettings;
@@ -69,7 +67,7 @@ pub trait StreamsSettingsSource: Debug + Send + Sync {
 /// The soft state of the streams groups in one shard.
 #[derive(Debug)]
 pub struct StreamsGroups {
-    settings: Arc<dyn StreamsSettingsSource>,
+    pub(super) settings: Arc<dyn StreamsSettingsSource>,
     /// Counts the bumps of group epochs.
     rebalances: Arc<Counter>,
     /// The groups that have members.
@@ -78,17 +76,12 @@ pub struct StreamsGroups {
     footprint: Footprint,
 }
 
-#[derive(Debug)]
-pub enum StreamsCommand {
-    Heartbeat(Box<Call<HeartbeatRequest>>),
-    Describe(GroupId),
-}
-
-/// The response to the [`StreamsCommand`] of the same name.
-#[derive(Debug)]
-pub enum StreamsReply {
-    Heartbeat(HeartbeatReply),
-    Describe(DescribedGroup),
+commands! {
+    #[derive(Debug)]
+    enum StreamsCommand -> StreamsReply {
+        Heartbeat(Box<Call<HeartbeatRequest>>) -> HeartbeatReply,
+        Describe(GroupId) -> DescribedGroup,
+    }
 }
 
 #[derive(Debug)]
@@ -96,14 +89,6 @@ pub struct HeartbeatReply {
     pub response: HeartbeatResponse,
     /// The internal topics that the group waits for.
     pub missing_topics: Arc<[InternalTopic]>,
-}
-
-/// Identifies a timer after which a member is removed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum StreamsTimer {
-    Session(GroupId, MemberId),
-    /// The time that a member has to revoke its tasks.
-    Rebalance(GroupId, MemberId),
 }
 
 impl From<HeartbeatResponse> for HeartbeatReply {
@@ -125,15 +110,16 @@ impl StreamsCommand {
     }
 
     /// The response if the id belongs to another type of group.
-    pub(super) fn reply_for_other_type(&self) -> StreamsReply {
+    pub(super) fn reply_for_other_type(&self) -> GroupReply {
         let other_type = HeartbeatError::OtherType(self.group_id().into());
-        match self {
+        let reply = match self {
             Self::Heartbeat(call) => {
                 let error = admission::validate(&call.request).err().unwrap_or(other_type);
                 StreamsReply::Heartbeat(error.response().into())
             }
             Self::Describe(_) => StreamsReply::Describe(describe::failed(&other_type)),
-        }
+        };
+        GroupReply::Streams(Box::new(reply))
     }
 }
 
@@ -143,22 +129,15 @@ impl StreamsGroups {
     }
 
     /// True if `command` is a heartbeat that would succeed. It must not be a leave.
-    pub(super) fn would_accept(&self, turn: &StreamsTurn<'_>, command: &StreamsCommand) -> bool {
+    pub(super) fn would_accept(&self, turn: &GroupTurn<'_>, command: &StreamsCommand) -> bool {
         let StreamsCommand::Heartbeat(call) = command else { return false };
         admission::validate(&call.request).is_ok()
             && heartbeat::check(self, turn, &command.group_id().into(), &call.request).is_ok()
     }
 
-    /// Deletes a group that has no members, but not its offsets.
-    pub(super) fn delete(turn: &mut StreamsTurn<'_>, id: &GroupId) {
-        write(turn, id, StreamsEntry::TargetEpoch(None));
-        write(turn, id, StreamsEntry::Epoch(None));
-        write(turn, id, StreamsEntry::Topology(None));
-    }
-
     fn heartbeat(
         &mut self,
-        turn: &mut StreamsTurn<'_>,
+        turn: &mut GroupTurn<'_>,
         call: &Call<HeartbeatRequest>,
     ) -> Result<HeartbeatReply, HeartbeatError> {
         admission::validate(&call.request)?;
@@ -171,8 +150,9 @@ impl StreamsGroups {
     }
 
     /// Gives every member of a loaded group a full session timeout.
-    fn resume(&mut self, turn: &mut StreamsTurn<'_>, id: &GroupId) {
-        let Some(group) = turn.hard().get(id.as_str()).filter(|group| !group.members.is_empty())
+    fn resume(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) {
+        let Some(group) =
+            turn.hard().streams.get(id.as_str()).filter(|group| !group.members.is_empty())
         else {
             return;
         };
@@ -180,11 +160,11 @@ impl StreamsGroups {
         let mut activity = Activity::new(&self.footprint);
         let mut timers = Vec::new();
         for (member, state) in &group.members {
-            timers.push((StreamsTimer::Session(id.clone(), member.clone()), session_ms));
+            timers.push((GroupTimer::StreamsSession(id.clone(), member.clone()), session_ms));
             if state.current.state == MemberState::Unrevoked
                 && state.current.epoch != STATIC_LEAVE_EPOCH
             {
-                let timer = StreamsTimer::Rebalance(id.clone(), member.clone());
+                let timer = GroupTimer::StreamsRebalance(id.clone(), member.clone());
                 timers.push((timer, state.metadata.rebalance_timeout_ms));
             }
             if state.metadata.user_endpoint.is_some() {
@@ -196,21 +176,13 @@ impl StreamsGroups {
         self.active.insert(id.clone(), activity);
         timers.into_iter().for_each(|(timer, delay_ms)| turn.set_timer(timer, delay_ms.into()));
     }
-}
 
-fn write(turn: &mut StreamsTurn<'_>, group: &GroupId, entry: StreamsEntry) {
-    turn.write(StreamsGroupRecord { group: group.clone(), entry });
-}
-
-impl Machine for StreamsGroups {
-    type Command = StreamsCommand;
-    type Reply = StreamsReply;
-    type Record = StreamsGroupRecord;
-    type Hard = StreamsGroupsHard;
-    type Timer = StreamsTimer;
-    type Errand = std::convert::Infallible;
-
-    fn decide(&mut self, turn: &mut StreamsTurn<'_>, command: StreamsCommand, token: Token) {
+    pub(super) fn decide(
+        &mut self,
+        turn: &mut GroupTurn<'_>,
+        command: StreamsCommand,
+        token: Token,
+    ) {
         let reply = match command {
             StreamsCommand::Heartbeat(call) => StreamsReply::Heartbeat(
                 self.heartbeat(turn, &call).unwrap_or_else(|error| error.response().into()),
@@ -219,64 +191,36 @@ impl Machine for StreamsGroups {
                 StreamsReply::Describe(describe::describe(self, turn, &id))
             }
         };
-        turn.respond(token, reply);
+        turn.respond(token, GroupReply::Streams(Box::new(reply)));
     }
 
-    fn expired(&mut self, turn: &mut StreamsTurn<'_>, timer: StreamsTimer) {
-        let (group, member, timeout) = match timer {
-            StreamsTimer::Session(group, member) => (group, member, "session"),
-            StreamsTimer::Rebalance(group, member) => (group, member, "rebalance"),
-        };
+    /// Removes a member after the named timeout.
+    pub(super) fn expire(
+        &mut self,
+        turn: &mut GroupTurn<'_>,
+        group: &GroupId,
+        member: &MemberId,
+        timeout: &str,
+    ) {
         info!(?group, ?member, "removing streams group member after its {timeout} timeout");
-        membership::remove(self, turn, &group, &member);
+        membership::remove(self, turn, group, member);
     }
 
-    fn loaded(&mut self, turn: &mut StreamsTurn<'_>) {
-        for id in Vec::from_iter(turn.hard().ids().cloned()) {
+    pub(super) fn loaded(&mut self, turn: &mut GroupTurn<'_>) {
+        for id in Vec::from_iter(turn.hard().streams.ids().cloned()) {
             self.resume(turn, &id);
         }
     }
 
-    fn image_changed(&mut self, _: &mut StreamsTurn<'_>) {
+    pub(super) fn image_changed(&mut self) {
         self.active.values_mut().for_each(|activity| activity.is_current = false);
     }
 
-    fn apply(hard: &mut StreamsGroupsHard, entry: &Entry<StreamsGroupRecord>) {
-        if let Entry::Record(record) = entry {
-            hard.apply(record);
-        }
-    }
-
-    fn encode(record: &StreamsGroupRecord) -> KeyValue {
-        record.encode()
-    }
-
-    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, InvalidRecord> {
-        StreamsGroupRecord::decode(key, value)
-    }
-
-    fn state_bytes(&self, hard: &StreamsGroupsHard) -> usize {
+    pub(super) fn state_bytes(&self, hard: &StreamsGroupsHard) -> usize {
         hard.bytes() + self.footprint.bytes()
     }
 
-    /// True for a new member, or for a known one whose metadata is much larger than before.
-    fn grows(&self, hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool {
-        let StreamsCommand::Heartbeat(call) = command else { return false };
-        let request = &call.request;
-        let group = hard.get(command.group_id());
-        let known = group.and_then(|group| {
-            let by_instance = || Some(group.static_member(request.instance_id.as_ref()?)?.1);
-            group.members.get(request.member_id.as_str()).or_else(by_instance)
-        });
-        let Some(known) = known else { return command.is_join() };
-        let bytes = request.client_tags.heap_bytes()
-            + request.user_endpoint.heap_bytes()
-            + request.process_id.heap_bytes()
-            + request.rack_id.heap_bytes();
-        bytes > known.metadata.heap_bytes() + GROWTH_BYTES_MAX
-    }
-
-    fn is_slow(&self, hard: &StreamsGroupsHard, command: &StreamsCommand, _: Now) -> bool {
+    pub(super) fn is_slow(&self, hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool {
         let group = hard.get(command.group_id());
         let is_large = group.is_some_and(|group| group.bytes() >= SLOW_BYTES);
         let StreamsCommand::Heartbeat(call) = command else { return is_large };
@@ -294,4 +238,32 @@ impl Machine for StreamsGroups {
         request.heap_bytes() >= SLOW_BYTES
             || !is_routine && (is_large || resolved.topology.input_partitions >= SLOW_PARTITIONS)
     }
+}
+
+/// True for a new member, or for a known one whose metadata is much larger than before.
+pub(super) fn grows(hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool {
+    let StreamsCommand::Heartbeat(call) = command else { return false };
+    let request = &call.request;
+    let group = hard.get(command.group_id());
+    let known = group.and_then(|group| {
+        let member = group.members.get(request.member_id.as_str());
+        member.or_else(|| Some(group.static_member(request.instance_id.as_ref()?)?.1))
+    });
+    let Some(known) = known else { return command.is_join() };
+    let bytes = request.client_tags.heap_bytes()
+        + request.user_endpoint.heap_bytes()
+        + request.process_id.heap_bytes()
+        + request.rack_id.heap_bytes();
+    bytes > known.metadata.heap_bytes() + GROWTH_BYTES_MAX
+}
+
+/// Deletes a group that has no members, but not its offsets.
+pub(super) fn delete(turn: &mut GroupTurn<'_>, id: &GroupId) {
+    write(turn, id, StreamsEntry::TargetEpoch(None));
+    write(turn, id, StreamsEntry::Epoch(None));
+    write(turn, id, StreamsEntry::Topology(None));
+}
+
+fn write(turn: &mut GroupTurn<'_>, group: &GroupId, entry: StreamsEntry) {
+    turn.write(GroupRecord::Streams(StreamsGroupRecord { group: group.clone(), entry }));
 }

@@ -5,10 +5,8 @@
 use highwater_types::wire::{StructReader, wire_structs};
 
 use crate::groups::consumer::records::TargetAssignmentValue;
-use crate::groups::record_codec::{
-    DecodeError, RecordValue, decode_value, decode_with, encode_value, key_of,
-};
-use crate::machine::{InvalidRecord, KeyValue};
+use crate::groups::record_codec::{DecodeError, RecordValue, decode_value, encode_value, key_of};
+use crate::machine::KeyValue;
 use crate::{GroupId, MemberId};
 
 /// One record of a streams group.
@@ -190,20 +188,13 @@ impl StreamsGroupRecord {
         KeyValue { key: key.into_bytes(), value }
     }
 
-    /// Deserializes a record. Returns `None` if it does not belong to a streams group.
-    pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, InvalidRecord> {
-        decode_with(key, |kind, key| Self::decode_type(kind, key, value))
-    }
-
-    fn decode_type(
+    /// Deserializes a record of one of these types.
+    pub(in crate::groups) fn decode(
         kind: i16,
         key: &mut StructReader<'_>,
         value: Option<&[u8]>,
-    ) -> Result<Option<Self>, DecodeError> {
+    ) -> Result<Self, DecodeError> {
         use StreamsEntry as E;
-        if !matches!(kind, 17 | 19..=23) {
-            return Ok(None);
-        }
         let group = GroupId::new(key.text()?);
         let entry = match kind {
             17 => E::Epoch(decode_value(value)?),
@@ -213,7 +204,7 @@ impl StreamsGroupRecord {
             22 => E::Current(key.text()?.into(), decode_value(value)?),
             _ => E::Topology(decode_value(value)?),
         };
-        Ok(Some(Self { group, entry }))
+        Ok(Self { group, entry })
     }
 }
 

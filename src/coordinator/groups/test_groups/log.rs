@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use highwater_types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-use crate::groups::{GroupRecord, Groups};
+use crate::groups::{GroupRecord, GroupShard};
 use crate::machine::{Entry, KeyValue, LogProducer, Machine, TransactionResult, Write};
 use crate::test_shard::Log;
 
@@ -138,13 +138,13 @@ impl TestLog {
     }
 }
 
-impl Log<Groups> for TestLog {
+impl Log<GroupShard> for TestLog {
     fn append(&mut self, write: &Write<GroupRecord>) {
         let entry = match write {
-            Write::Record(record) => Write::Record(Groups::encode(record)),
+            Write::Record(record) => Write::Record(GroupShard::encode(record)),
             Write::Pending(producer, record) => {
                 self.admit(*producer);
-                Write::Pending(*producer, Groups::encode(record))
+                Write::Pending(*producer, GroupShard::encode(record))
             }
             Write::Marker(marker) => {
                 self.admit_marker(marker);
@@ -156,7 +156,7 @@ impl Log<Groups> for TestLog {
 
     fn read(&self, mut each: impl FnMut(&Entry<GroupRecord>)) {
         let decode = |KeyValue { key, value }: &KeyValue| {
-            let record = Groups::decode(key, value.as_deref()).expect("our own bytes");
+            let record = GroupShard::decode(key, value.as_deref()).expect("our own bytes");
             record.expect("a known type")
         };
         for entry in &self.entries {

@@ -6,10 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use highwater_env::{Random, SeededRandom};
 use highwater_types::{TopicPartition, TransactionVersion};
 
-use super::super::{
-    Partitions, Transaction, TransactionCommand, TransactionReply, TransactionRequest,
-    TransactionState, TwoPhase, WriteMarkers,
-};
 use super::oracle::Oracle;
 use super::partition::{AppendResult, Partition};
 use super::producer::{Request, Response, WriteError, Writing};
@@ -17,6 +13,10 @@ use super::{Exchange, PARTITIONS, name_of, number_of};
 use crate::TransactionalId;
 use crate::machine::Token;
 use crate::transactions::test_coordinator::{TestCoordinator, producer};
+use crate::transactions::{
+    InitProducer, Partitions, Transaction, TransactionCommand, TransactionReply, TransactionState,
+    TwoPhase, WriteMarkers,
+};
 
 pub(super) struct Broker {
     /// The number of crashes so far.
@@ -117,14 +117,14 @@ impl Broker {
             Request::Keep(init) => {
                 let two_phase = TwoPhase { is_enabled: true, keeps_prepared: true };
                 let requester = Requester::Keeper(exchange, init.id.clone());
-                let command = TransactionCommand::InitProducer(init);
-                self.call_coordinator(requester, TransactionRequest { command, two_phase });
+                let command = TransactionCommand::InitProducer(InitProducer { two_phase, ..init });
+                self.call_coordinator(requester, command);
             }
             Request::Write(writing) => self.write(exchange, writing, None, oracle),
         }
     }
 
-    fn call_coordinator(&mut self, requester: Requester, command: impl Into<TransactionRequest>) {
+    fn call_coordinator(&mut self, requester: Requester, command: TransactionCommand) {
         let token = self.shard.send(command);
         self.in_flight.insert(token, requester);
         self.collect();

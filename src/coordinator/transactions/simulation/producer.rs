@@ -138,7 +138,13 @@ impl Producer {
 
     fn begin(&self) -> Request {
         let id = self.id.as_str().into();
-        let init = InitProducer { id, timeout_ms: TIMEOUT_MS, current: self.me, version: 4 };
+        let init = InitProducer {
+            id,
+            timeout_ms: TIMEOUT_MS,
+            current: self.me,
+            version: 4,
+            two_phase: Default::default(),
+        };
         match self.is_two_phase {
             true => Request::Keep(init),
             false => Request::Coordinator(TransactionCommand::InitProducer(init)),

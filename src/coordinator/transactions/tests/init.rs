@@ -8,6 +8,7 @@ fn init_command(id: &str, timeout_ms: i32) -> TransactionCommand {
         timeout_ms,
         current: None,
         version: 4,
+        two_phase: TwoPhase::default(),
     })
 }
 

@@ -49,9 +49,9 @@ fn prepared_transaction_resends_its_markers_after_a_restart() {
             let [again] = &coordinator.effects_emitted[..] else {
                 panic!("{:?}", coordinator.effects_emitted)
             };
-            assert_ne!(again.errand, before.errand);
+            assert_ne!(again.effect_id, before.effect_id);
             assert_eq!(
-                WriteMarkers { errand: before.errand, ..again.clone() }.producer,
+                WriteMarkers { effect_id: before.effect_id, ..again.clone() }.producer,
                 before.producer
             );
             assert_eq!((again.outcome, again.version), (outcome, version));
@@ -193,7 +193,7 @@ fn only_new_ids_or_many_partitions_count_as_growth() {
     let me = coordinator.init("t", None).expect("new");
     let many: Vec<_> = (0..65).map(|partition| at("a", partition)).collect();
     let grows =
-        |command: &TransactionCommand| coordinator.machine.0.grows(&coordinator.hard, command);
+        |command: &TransactionCommand| coordinator.machine.grows(&coordinator.hard, command);
     assert!(grows(&init("u", None)) && !grows(&init("t", None)));
     assert!(grows(&add("t", me, &many, V1)) && !grows(&add("t", me, &many[..64], V1)));
     assert!(!grows(&end("t", me, Commit, V1)) && !grows(&TransactionCommand::Overview));

@@ -54,7 +54,7 @@ fn used_partition_of_a_recreated_topic_gets_its_marker() {
 #[test]
 fn without_verification_every_partition_gets_its_marker() {
     let all = marked(false, |coordinator, _| {
-        coordinator.machine.0.topic_ids.writes_are_verified = Arc::new(|| false)
+        coordinator.machine.topic_ids.writes_are_verified = Arc::new(|| false)
     });
     assert_eq!(all.len(), 3, "the producer may have written to the new topic unverified");
 }

@@ -14,8 +14,14 @@ fn ongoing(level: i16, epoch: i16) -> TestCoordinator {
     coordinator
 }
 
+fn init_command(two_phase: TwoPhase) -> TransactionCommand {
+    let init =
+        InitProducer { id: "t".into(), timeout_ms: 60_000, current: None, version: 4, two_phase };
+    TransactionCommand::InitProducer(init)
+}
+
 fn init_with(coordinator: &mut TestCoordinator, two_phase: TwoPhase) -> ProducerIdAndEpoch {
-    match coordinator.call(TransactionRequest { command: init("t", None), two_phase }) {
+    match coordinator.call(init_command(two_phase)) {
         TransactionReply::InitProducer(Ok(me)) => me,
         other => panic!("{other:?}"),
     }
@@ -113,7 +119,7 @@ fn keeping_without_two_phase_commit_leaves_a_timeout() {
 fn keeping_waits_for_a_transaction_that_is_ending_and_then_finds_none() {
     let mut coordinator = ongoing(2, 100);
     coordinator.end("t", producer(42, 100), Commit, V2).unwrap();
-    let token = coordinator.send(TransactionRequest { command: init("t", None), two_phase: KEEP });
+    let token = coordinator.send(init_command(KEEP));
     coordinator.write_markers();
     assert!(matches!(coordinator.take(token), Some(TransactionReply::InitProducer(Ok(_)))));
     let Transaction { state, producer: me, timeout_ms, .. } = *coordinator.get("t");

@@ -8,11 +8,12 @@ use highwater_broker::session::{
     Denied, DescribableLogs, GroupRequestError, MetadataView, Session, Sizes, StreamsRequestError,
     TopicRef,
 };
-use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_coordinator::forwarding::listings::{CommittedOffset, ListGroups, ListedGroup};
+use highwater_coordinator::groups::GroupCommand;
 use highwater_coordinator::groups::admin_requests::{
     self, AdminRequest, DescribedGroup, DescribedMember,
 };
+use highwater_coordinator::{REDRIVE_GROUP_PREFIX, Request};
 use highwater_metadata::Topic;
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::error_code::ErrorCode;
@@ -294,13 +295,13 @@ pub async fn delete_offsets(session: &Session, id: &str, topic: &str) -> Result<
     send(session, id, admin_requests::delete_offsets(id, topic, partitions)).await
 }
 
-pub(crate) async fn send<T>(
+pub(crate) async fn send<R: Request<GroupCommand>, T>(
     session: &Session,
     id: &str,
-    request: AdminRequest<T>,
+    request: AdminRequest<R, T>,
 ) -> Result<T, ApiError> {
     check_length("the group id", id)?;
-    let pending = session.group_request(id, request.command).map_err(|error| match error {
+    let pending = session.group_request(id, request.request).map_err(|error| match error {
         GroupRequestError::Denied(cause) => denied(session, id, cause),
         GroupRequestError::EmptyGroupId | GroupRequestError::ConsumerProtocolDisabled => {
             unknown(id)

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use highwater_broker::session::{GroupRequestError, MetadataView, Session, TopicRef};
-use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::plain_member::{
     self, FetchedOffset, Heartbeat, KnownPartition, Refusal, Report, Sender,
 };
-use highwater_coordinator::groups::{Client, GroupCommand, GroupReply};
+use highwater_coordinator::groups::{Client, GroupCommand, requests};
+use highwater_coordinator::{GroupId, Request};
 use highwater_env::{Random, SystemRandom};
 use highwater_observe::debug;
 use highwater_security::acl::Operation;
@@ -77,7 +77,7 @@ impl Group<'_> {
     }
 
     pub(super) async fn remove_members_of_previous_runs(self, ids: MemberIds) {
-        let described = self.send(GroupCommand::DescribeConsumer(GroupId::new(self.id))).await;
+        let described = self.send(requests::DescribeConsumer(GroupId::new(self.id))).await;
         for member_id in described.map(plain_member::member_ids).unwrap_or_default() {
             if ids.is_of_previous_run(self.session, &member_id) {
                 self.leave(&member_id).await;
@@ -159,7 +159,7 @@ impl Group<'_> {
         Sender { group: self.id, member_id, member_epoch, client }
     }
 
-    async fn send(self, command: GroupCommand) -> Result<GroupReply, ApiError> {
+    async fn send<R: Request<GroupCommand>>(self, command: R) -> Result<R::Response, ApiError> {
         let reply = self.session.group_request(self.id, command).map_err(|error| match error {
             GroupRequestError::Denied(denied) => denied.into(),
             GroupRequestError::EmptyGroupId => ApiError::new(422, "the group id is empty"),

@@ -25,7 +25,13 @@ pub(super) async fn init(session: &Session, id: &str) -> Result<TransactionalPro
     found.map_err(|error| ApiError::new(503, error))?;
     for _ in 0..INIT_ATTEMPTS_MAX {
         let timeout_ms = TRANSACTION_TIMEOUT_MS;
-        let init = InitProducer { id: id.into(), timeout_ms, current: None, version: INIT_VERSION };
+        let init = InitProducer {
+            id: id.into(),
+            timeout_ms,
+            current: None,
+            version: INIT_VERSION,
+            two_phase: Default::default(),
+        };
         let producer = match session.init_transactional_producer(init).finish().await {
             Err(TransactionRequestError::Rejected(TransactionError::ConcurrentTransactions)) => {
                 continue;

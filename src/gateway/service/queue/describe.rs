@@ -5,7 +5,7 @@ use highwater_broker::OffsetQuery;
 use highwater_broker::session::{Session, TopicRef};
 use highwater_config::share::{self, DEAD_LETTER_TOPIC};
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
-use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use highwater_coordinator::share::requests;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::error_code::ErrorCode;
 use highwater_types::lag::{TotalLag, between};
@@ -132,10 +132,7 @@ pub(super) async fn members(
     if session.authorize(Operation::Describe, Resource::group(group)).is_err() {
         return Err(unknown_queue(group));
     }
-    let reply = session.share_group_request(ShareGroupCommand::Describe(group.into()))?.await?;
-    let ShareGroupReply::Describe(described) = reply else {
-        unreachable!("the group coordinator's reply matches the command")
-    };
+    let described = session.share_group_request(requests::Describe(group.into()))?.await?;
     match ErrorCode::from_number(described.error_code).filter(|code| code.is_error()) {
         None => {}
         Some(ErrorCode::GroupIdNotFound) => return Err(unknown_queue(group)),

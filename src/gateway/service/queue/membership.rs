@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_broker::session::Session;
 use highwater_coordinator::groups::Client;
-use highwater_coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use highwater_coordinator::share::requests;
 use highwater_types::TopicId;
 use highwater_types::error_code::ErrorCode;
 
@@ -74,18 +74,14 @@ impl Membership {
         loop {
             let is_joining = self.epoch == JOIN_EPOCH;
             let topics = is_joining.then_some(self.topics.as_slice());
-            let command = ShareGroupCommand::heartbeat(
+            let command = requests::Heartbeat::new(
                 client(session),
                 self.group.as_str(),
                 self.member.as_str(),
                 self.epoch,
                 topics,
             );
-            let ShareGroupReply::Heartbeat(response) =
-                session.share_group_request(command)?.await?
-            else {
-                unreachable!("the group coordinator's reply matches the command")
-            };
+            let response = session.share_group_request(command)?.await?;
             let code = match ErrorCode::from_number(response.error_code) {
                 Some(code) if !code.is_error() => {
                     let millis = response.heartbeat_interval_ms.unsigned_abs().into();
@@ -115,7 +111,7 @@ impl Membership {
 
 /// If this fails, the group removes the member after its session timeout.
 pub(super) async fn leave(session: &Session, group: &str, member: &str) {
-    let command = ShareGroupCommand::heartbeat(client(session), group, member, LEAVE_EPOCH, None);
+    let command = requests::Heartbeat::new(client(session), group, member, LEAVE_EPOCH, None);
     if let Ok(reply) = session.share_group_request(command) {
         drop(reply.await);
     }

@@ -206,7 +206,13 @@ async fn init_new_producer(
     timeout_ms: i32,
 ) -> Result<ProducerIdAndEpoch, ApiError> {
     for _ in 0..INIT_ATTEMPTS_MAX {
-        let init = InitProducer { id: id.into(), timeout_ms, current: None, version: INIT_VERSION };
+        let init = InitProducer {
+            id: id.into(),
+            timeout_ms,
+            current: None,
+            version: INIT_VERSION,
+            two_phase: Default::default(),
+        };
         match session.init_transactional_producer(init).finish().await {
             Err(TransactionRequestError::Unavailable(CoordinatorError::Call(
                 CallError::GivenUp,

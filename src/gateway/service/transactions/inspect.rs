@@ -179,7 +179,13 @@ async fn abort_as_operator(
     }
     // A successor has kept it for a two-phase commit, so only a new producer can abort it. Its
     // timeout is never used, and this one is valid under any limit.
-    let init = InitProducer { id: id.into(), timeout_ms: 1, current: None, version: INIT_VERSION };
+    let init = InitProducer {
+        id: id.into(),
+        timeout_ms: 1,
+        current: None,
+        version: INIT_VERSION,
+        two_phase: Default::default(),
+    };
     session.init_transactional_producer(init).finish().await?;
     Ok(())
 }

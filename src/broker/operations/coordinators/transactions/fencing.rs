@@ -59,6 +59,7 @@ impl Coordinators {
             timeout_ms: state.timeout_ms.min(timeout_max_ms),
             current: Some(state.producer),
             version: INIT_PRODUCER_VERSION,
+            two_phase: Default::default(),
         });
         matches!(
             self.transaction_call(id.as_str(), request).await,

@@ -6,9 +6,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_coordinator::runtime::CallError;
-use highwater_coordinator::transactions::{
-    TransactionCommand, TransactionReply, TransactionRequest, TransactionShard,
-};
+use highwater_coordinator::transactions::{TransactionCommand, TransactionReply, TransactionShard};
 use highwater_env::BoxFuture;
 use highwater_types::ProducerId;
 
@@ -39,12 +37,12 @@ impl Coordinators {
     pub(super) fn call_through_gate(
         self: &Arc<Self>,
         id: &str,
-        request: TransactionRequest,
+        command: TransactionCommand,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        let held = producer_of(&request.command)
+        let held = producer_of(&command)
             .filter(|producer| !self.transaction_gate.borrow().admits(*producer));
         let Some(producer) = held else {
-            return self.call_shard_of::<TransactionShard>(id, request);
+            return self.call_shard_of::<TransactionShard>(id, command);
         };
         let this = Arc::clone(self);
         let id = id.to_owned();
@@ -60,7 +58,7 @@ impl Coordinators {
                 is_admitted = is_admitted => is_admitted,
             };
             match is_admitted {
-                true => this.call_shard_of::<TransactionShard>(&id, request).await,
+                true => this.call_shard_of::<TransactionShard>(&id, command).await,
                 false => Err(CallError::NotAvailable.into()),
             }
         })

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use highwater_coordinator::TransactionalId;
 use highwater_coordinator::transactions::{
-    TransactionError, TransactionReply, TransactionRequest, TransactionShard,
+    TransactionCommand, TransactionError, TransactionReply, TransactionShard,
 };
 use highwater_env::BoxFuture;
 use parking_lot::Mutex;
@@ -21,13 +21,13 @@ const RETRIES_MAX: usize = 8;
 
 /// The latest request of each transactional id, until it is answered or dropped.
 #[derive(Debug, Default)]
-pub(crate) struct LatestInits(Mutex<HashMap<TransactionalId, Arc<TransactionRequest>>>);
+pub(crate) struct LatestInits(Mutex<HashMap<TransactionalId, Arc<TransactionCommand>>>);
 
 struct PendingInit {
     coordinators: Arc<Coordinators>,
     id: TransactionalId,
     /// Its address tells this request from an equal one.
-    request: Arc<TransactionRequest>,
+    request: Arc<TransactionCommand>,
 }
 
 type Response = BoxFuture<Result<TransactionReply, CoordinatorError>>;
@@ -36,7 +36,7 @@ impl Coordinators {
     pub(super) fn init_producer(
         self: &Arc<Self>,
         id: &str,
-        request: TransactionRequest,
+        request: TransactionCommand,
     ) -> Response {
         let pending = PendingInit {
             coordinators: Arc::clone(self),
@@ -77,11 +77,11 @@ impl PendingInit {
 
     /// The caller holds the lock, so that a later request is queued later.
     fn send(&self) -> Response {
-        let request = TransactionRequest::clone(&self.request);
+        let request = TransactionCommand::clone(&self.request);
         self.coordinators.call_shard_of::<TransactionShard>(self.id.as_str(), request)
     }
 
-    fn is(&self, request: Option<&Arc<TransactionRequest>>) -> bool {
+    fn is(&self, request: Option<&Arc<TransactionCommand>>) -> bool {
         request.is_some_and(|request| Arc::ptr_eq(request, &self.request))
     }
 }

@@ -89,9 +89,9 @@ impl Coordinators {
     async fn report_written(&self, shard: ShardRef, request: WriteMarkers) {
         let mut backoff = RETRY_BACKOFF;
         loop {
-            let WriteMarkers { id, errand, partitions, .. } = request.clone();
-            let written = TransactionCommand::MarkersWritten { id, errand, partitions };
-            match self.transactions.call_in(shard, written.into()).await {
+            let WriteMarkers { id, effect_id, partitions, .. } = request.clone();
+            let written = TransactionCommand::MarkersWritten { id, effect_id, partitions };
+            match self.transactions.call_in(shard, written).await {
                 // A shard that was unloaded in the meantime repeats the request when it is
                 // reloaded.
                 Ok(_) | Err(CallError::GivenUp) => return,
@@ -125,7 +125,7 @@ mod tests {
     fn request(epoch: i32, outcome: TransactionResult) -> Request {
         let markers = WriteMarkers {
             id: TransactionalId::new("t"),
-            errand: Uuid::from_bytes([1; 16]),
+            effect_id: Uuid::from_bytes([1; 16]),
             producer: ProducerIdAndEpoch::NONE,
             outcome,
             version: TransactionVersion::V1,

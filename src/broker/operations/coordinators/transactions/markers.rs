@@ -17,8 +17,8 @@ use highwater_broker_partitions::partition::{
     Partition, PartitionAppendError, SyncNeed, SyncWaiter,
 };
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
-use highwater_coordinator::group_shard::ShardReply;
-use highwater_coordinator::groups::{GroupCommand, GroupReply, MarkerError};
+use highwater_coordinator::Request;
+use highwater_coordinator::groups::{GroupCommand, MarkerError, requests};
 use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_env::{BoxFuture, Step, off_thread};
 use highwater_log::AppendError;
@@ -208,13 +208,8 @@ impl Coordinators {
         marker: &TransactionMarker,
         shard: ShardRef,
     ) -> BoxFuture<Result<(), WriteMarkerError>> {
-        let result = self.groups.call_in(shard, GroupCommand::EndTransaction(*marker).into());
-        Box::pin(async move {
-            match result.await? {
-                ShardReply::Groups(GroupReply::EndTransaction(taken)) => Ok(taken?),
-                other => unreachable!("the shard's response does not match the command: {other:?}"),
-            }
-        })
+        let reply = self.groups.call_in(shard, GroupCommand::EndTransaction(*marker));
+        Box::pin(async move { Ok(requests::EndTransaction::response(reply.await?)?) })
     }
 }
 

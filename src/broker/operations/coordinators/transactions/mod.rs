@@ -25,10 +25,11 @@ mod verification_requests;
 use std::sync::Arc;
 
 use highwater_broker_partitions::internal_topics::TRANSACTION_STATE;
+use highwater_coordinator::Request;
 use highwater_coordinator::runtime::Coordinator;
 use highwater_coordinator::transactions::{
     Partitions, ProducerIdSource, TransactionCommand, TransactionError, TransactionReply,
-    TransactionRequest, TransactionSettings, TransactionShard, Transactions,
+    TransactionSettings, TransactionShard, requests,
 };
 use highwater_env::{BoxFuture, Step};
 use highwater_observe::CoordinatorOf;
@@ -67,8 +68,8 @@ pub(crate) fn start(
         CoordinatorOf::Transactions,
         move || {
             let ids = Arc::clone(&producer_ids) as Arc<dyn ProducerIdSource>;
-            let machine = Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics));
-            TransactionShard(machine.with_verification(Arc::clone(&verifies)))
+            let machine = TransactionShard::new(Arc::clone(&settings), ids, Arc::clone(&metrics));
+            machine.with_verification(Arc::clone(&verifies))
         },
         Coordinators::run_transaction_effect,
     )
@@ -85,12 +86,11 @@ impl Coordinators {
     pub fn transaction_call(
         self: &Arc<Self>,
         id: &str,
-        request: impl Into<TransactionRequest>,
+        command: TransactionCommand,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        let request = request.into();
-        match request.command {
-            TransactionCommand::InitProducer(_) => self.init_producer(id, request),
-            _ => self.call_through_gate(id, request),
+        match command {
+            TransactionCommand::InitProducer(_) => self.init_producer(id, command),
+            _ => self.call_through_gate(id, command),
         }
     }
 
@@ -100,7 +100,7 @@ impl Coordinators {
         &self,
         command: impl Fn() -> TransactionCommand,
     ) -> BoxFuture<Vec<Result<TransactionReply, CoordinatorError>>> {
-        self.call_each_shard_of::<TransactionShard>(|| command().into())
+        self.call_each_shard_of::<TransactionShard>(command)
     }
 
     /// Returns the approximate memory of the shard of a transactional id, an upper bound for the
@@ -145,19 +145,19 @@ impl Coordinators {
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
         let id = request.id.clone();
         let count = request.partitions.len();
-        let command = match request.version {
+        let version = request.version;
+        let command = match version {
             TransactionVersion::V1 => TransactionCommand::VerifyPartitions(request),
             TransactionVersion::V2 => TransactionCommand::AddPartitions(request),
         };
-        let response = self.transaction_call(id.as_str(), command);
+        let reply = self.transaction_call(id.as_str(), command);
         Box::pin(async move {
-            match response.await {
-                Ok(TransactionReply::AddPartitions(result)) => vec![result; count],
-                Ok(TransactionReply::VerifyPartitions(results)) => results,
-                Ok(other) => {
-                    unreachable!("the shard's response does not match the command: {other:?}")
-                }
-                Err(_) => vec![Err(TransactionError::NotAvailable); count],
+            let Ok(reply) = reply.await else {
+                return vec![Err(TransactionError::NotAvailable); count];
+            };
+            match version {
+                TransactionVersion::V1 => requests::VerifyPartitions::response(reply),
+                TransactionVersion::V2 => vec![requests::AddPartitions::response(reply); count],
             }
         })
     }

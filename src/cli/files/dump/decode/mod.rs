@@ -10,7 +10,7 @@ mod metadata;
 mod plain;
 
 use clap::ValueEnum;
-use highwater_coordinator::group_shard::GroupShard;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions;

@@ -205,7 +205,7 @@ fn group_lifecycle_records_match_kafkas_bytes() {
             .with_member_id(text(member_id))
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        let call = Call { version: JOIN, client: client.clone(), request };
+        let call = Call::new(JOIN, client.clone(), request);
         let token = fixture.shard.send(GroupCommand::Join(call));
         fixture.join_response(token).member_id
     };

@@ -111,7 +111,7 @@ fn group_epoch_saturates() {
         epoch: i32::MAX,
         metadata_hash: 0,
     });
-    Groups::apply(
+    GroupShard::apply(
         &mut fixture.shard.hard,
         &crate::machine::Entry::Record(GroupRecord::ConsumerGroup { group, value }),
     );

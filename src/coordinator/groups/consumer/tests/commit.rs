@@ -27,7 +27,7 @@ fn commit(fixture: &mut Fixture, version: i16, member: &str, epoch: i32, at: i32
         .with_member_id(text(member))
         .with_generation_id_or_member_epoch(epoch)
         .with_topics(topics);
-    let call = Call { version, client: client(), request };
+    let call = Call::new(version, client(), request);
     match fixture.shard.call(GroupCommand::CommitOffsets(call)) {
         GroupReply::CommitOffsets(response) => {
             error_of(response.topics[0].partitions[0].error_code)

@@ -101,7 +101,7 @@ fn librdkafka(id: &str, client: &str) -> Call<ConsumerGroupHeartbeatRequest> {
         .with_group_id(text("sw").into())
         .with_rebalance_timeout_ms(300_000);
     let client = Client { id: client.into(), host: "/127.0.0.1".into() };
-    Call { version: HEARTBEAT, client, request }
+    Call::new(HEARTBEAT, client, request)
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Classic {
             .with_rebalance_timeout_ms(REBALANCE_MS)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        GroupCommand::Join(Call { version: 9, client: client(), request })
+        GroupCommand::Join(Call::new(9, client(), request))
     }
 
     fn sync(&self) -> SyncGroupRequest {
@@ -93,7 +93,7 @@ impl Fixture {
             .with_member_id(text(&member.id))
             .with_group_instance_id(member.instance.map(text))
             .with_generation_id(member.generation);
-        let call = Call { version: 4, client: client(), request };
+        let call = Call::new(4, client(), request);
         match self.shard.call(GroupCommand::Heartbeat(call)) {
             GroupReply::Heartbeat(response) => error_of(response.error_code),
             other => panic!("{other:?}"),
@@ -101,7 +101,7 @@ impl Fixture {
     }
 
     fn send_sync(&mut self, request: SyncGroupRequest) -> SyncGroupResponse {
-        let call = Call { version: 5, client: client(), request };
+        let call = Call::new(5, client(), request);
         match self.shard.call(GroupCommand::Sync(call)) {
             GroupReply::Sync(response) => response,
             other => panic!("{other:?}"),
@@ -115,7 +115,7 @@ impl Fixture {
         let request = LeaveGroupRequest::default()
             .with_group_id(text(GROUP).into())
             .with_members(vec![identity]);
-        let call = Call { version: 5, client: client(), request };
+        let call = Call::new(5, client(), request);
         match self.shard.call(GroupCommand::Leave(call)) {
             GroupReply::Leave(response) => error_of(response.members[0].error_code),
             other => panic!("{other:?}"),

@@ -32,7 +32,7 @@ use uuid::Uuid as WireUuid;
 use super::group::ConsumerGroup;
 use crate::groups::test_groups::{TestGroups, error_of};
 use crate::groups::{
-    Call, Client, GroupCommand, GroupRecord, GroupReply, GroupSettings, Groups, HardGroup,
+    Call, Client, GroupCommand, GroupRecord, GroupReply, GroupSettings, GroupShard, HardGroup,
 };
 use crate::machine::Machine;
 
@@ -164,7 +164,7 @@ impl Fixture {
         version: i16,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        let call = Call { version, client: client(), request };
+        let call = Call::new(version, client(), request);
         match self.shard.call(GroupCommand::ConsumerHeartbeat(call)) {
             GroupReply::ConsumerHeartbeat(response) => response,
             other => panic!("{other:?}"),
@@ -205,9 +205,9 @@ impl Fixture {
     /// The records written since the log had `length` entries.
     fn written_since(&self, length: usize) -> Vec<GroupRecord> {
         let written = self.shard.log.records();
-        let decoded = written[length..]
-            .iter()
-            .map(|entry| Groups::decode(&entry.key, entry.value.as_deref()).expect("our bytes"));
+        let decoded = written[length..].iter().map(|entry| {
+            GroupShard::decode(&entry.key, entry.value.as_deref()).expect("our bytes")
+        });
         decoded.map(|record| record.expect("a known type")).collect()
     }
 
@@ -256,6 +256,7 @@ fn show(record: &GroupRecord) -> String {
     use GroupRecord as R;
     let sign = |is_some: bool| if is_some { "" } else { "-" };
     match record {
+        R::Share(_) | R::Streams(_) => panic!("{record:?}"),
         R::OffsetCommit { value, .. } => format!("{}offset", sign(value.is_some())),
         R::ClassicGroup { value, .. } => format!("{}classic", sign(value.is_some())),
         R::ConsumerGroup { value: Some(value), .. } => format!("group {}", value.epoch),

@@ -131,7 +131,7 @@ fn pattern_left_unresolved_by_kafka_is_resolved() {
     fixture.join(&mut a);
     let group = crate::GroupId::new(GROUP);
     let end = GroupRecord::RegularExpression { group, expression: "a.*".to_owned(), value: None };
-    let log = [fixture.shard.log.records(), vec![Groups::encode(&end)]].concat();
+    let log = [fixture.shard.log.records(), vec![GroupShard::encode(&end)]].concat();
     fixture.shard.restart_with(log);
     fixture.converge(&mut [&mut a]);
     assert_eq!(a.owned.len(), 1);
@@ -153,7 +153,7 @@ fn a_stored_pattern_that_cannot_be_compiled_keeps_its_partitions() {
             }
             _ => {}
         }
-        Groups::encode(&record)
+        GroupShard::encode(&record)
     });
     fixture.shard.restart_with(stored.collect());
     a.pattern = Some("a.++");

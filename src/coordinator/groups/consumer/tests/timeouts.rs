@@ -111,7 +111,7 @@ fn member_in_an_unknown_state_must_rejoin() {
         panic!("{written:?}");
     };
     value.state = 42;
-    fixture.shard.log.push(Groups::encode(&GroupRecord::CurrentAssignment {
+    fixture.shard.log.push(GroupShard::encode(&GroupRecord::CurrentAssignment {
         group,
         member,
         value: Some(value),
@@ -130,7 +130,7 @@ fn legacy_partition_metadata_record_is_deleted_on_the_next_change() {
     fixture.join(&mut a);
     let group = crate::GroupId::new(GROUP);
     let old = GroupRecord::ConsumerGroupPartitions { group, is_tombstone: false };
-    Groups::apply(&mut fixture.shard.hard, &crate::machine::Entry::Record(old));
+    GroupShard::apply(&mut fixture.shard.hard, &crate::machine::Entry::Record(old));
     let mark = fixture.log_len();
     fixture.join(&mut Consumer::new("b", &["t"]));
     assert_eq!(fixture.written(mark)[..3], ["member b", "group 3", "-partitions"]);

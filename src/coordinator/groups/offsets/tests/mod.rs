@@ -48,7 +48,7 @@ fn text(text: &str) -> StrBytes {
 
 fn call<R>(version: i16, request: R) -> Call<R> {
     let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
-    Call { version, client, request }
+    Call::new(version, client, request)
 }
 
 /// One partition of a commit.

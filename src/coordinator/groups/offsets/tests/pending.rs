@@ -7,7 +7,7 @@ use highwater_types::{
 
 use super::*;
 use crate::groups::offsets::records::OffsetCommitValue;
-use crate::groups::{GroupRecord, Groups, GroupsHard};
+use crate::groups::{GroupRecord, GroupShard, GroupsHard};
 use crate::machine::{Entry, Machine, TransactionResult};
 
 fn record(offset: Option<i64>) -> GroupRecord {
@@ -41,7 +41,7 @@ fn plain(offset: i64) -> Entry<GroupRecord> {
 /// Applies the entries, and returns the committed offset and whether it is unstable.
 fn after(entries: &[Entry<GroupRecord>]) -> (Option<i64>, bool) {
     let mut hard = GroupsHard::default();
-    entries.iter().for_each(|entry| Groups::apply(&mut hard, entry));
+    entries.iter().for_each(|entry| GroupShard::apply(&mut hard, entry));
     let partition = PartitionIndex::new(0);
     let committed = hard.offsets.get("g", "t", partition).map(|at| at.offset.get());
     let unstable = hard.offsets.pending().is_unstable("g", "t", partition);
@@ -95,7 +95,7 @@ fn tombstone_deletes_pending_offsets() {
 }
 
 fn open_transaction(shard: &mut TestGroups) {
-    Groups::apply(&mut shard.hard, &pending(7, 2));
+    GroupShard::apply(&mut shard.hard, &pending(7, 2));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn offset_does_not_expire_during_an_open_transaction() {
     open_transaction(&mut shard);
     shard.advance_ms(30 * HOUR_MS);
     assert_eq!(fetch_all(&mut shard, "g"), [("t".to_owned(), 0, 1)]);
-    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Abort));
+    GroupShard::apply(&mut shard.hard, &ended(7, TransactionResult::Abort));
     shard.advance_ms(HOUR_MS);
     assert_eq!(fetch_all(&mut shard, "g"), []);
 }
@@ -135,7 +135,7 @@ fn deleting_a_group_deletes_its_pending_offsets() {
     open_transaction(&mut shard);
     assert_eq!(list(&mut shard, &[], &[]).len(), 1);
     assert_eq!(delete_group(&mut shard, "g"), 0);
-    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
+    GroupShard::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
     assert_eq!(list(&mut shard, &[], &[]).len(), 0);
 }
 
@@ -157,11 +157,11 @@ fn pending_offsets_do_not_apply_to_a_recreated_topic() {
         value.topic_id = id;
     }
     let entry = Entry::Pending { producer: ProducerId::new(7), record: offset };
-    Groups::apply(&mut shard.hard, &entry);
+    GroupShard::apply(&mut shard.hard, &entry);
     // Delete and recreate the topic without notifying the shard in between.
     Arc::make_mut(&mut shard.image.topics).clear();
     Arc::make_mut(&mut shard.image.removed_topics).push_back(id);
     shard.topic("t", 1);
-    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
+    GroupShard::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
     assert_eq!(list(&mut shard, &[], &[]).len(), 0);
 }

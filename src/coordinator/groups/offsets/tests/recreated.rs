@@ -6,7 +6,7 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
 
 use super::*;
 use crate::groups::offsets::records::OffsetCommitValue;
-use crate::groups::{GroupRecord, Groups, records};
+use crate::groups::{GroupRecord, GroupShard, records};
 use crate::machine::Machine;
 
 /// Recreates `t` in one step, without notifying the shard.
@@ -20,7 +20,7 @@ fn recreate(shard: &mut TestGroups) {
 }
 
 fn notify(shard: &mut TestGroups) {
-    shard.turn(Groups::image_changed);
+    shard.turn(GroupShard::image_changed);
 }
 
 fn record(expire_timestamp: Option<Timestamp>, topic_id: Uuid) -> GroupRecord {

@@ -67,9 +67,9 @@ fn response_codes(shard: &mut TestGroups, token: Token) -> Option<Vec<i16>> {
 
 /// Takes the one verification request emitted since the last call.
 fn verification_request(shard: &mut TestGroups) -> VerifyTransaction {
-    let errands = std::mem::take(&mut shard.effects_emitted);
-    let [GroupEffect::VerifyTransaction(verification)] = &errands[..] else {
-        panic!("{errands:?}")
+    let emitted = std::mem::take(&mut shard.effects_emitted);
+    let [GroupEffect::VerifyTransaction(verification)] = &emitted[..] else {
+        panic!("{emitted:?}")
     };
     verification.clone()
 }
@@ -80,7 +80,7 @@ fn complete_verification(
     result: Result<(), TransactionError>,
 ) {
     let response = GroupCommand::TransactionVerified {
-        errand: verification.errand,
+        effect_id: verification.effect_id,
         producer: verification.producer.id,
         verdict: result,
     };
@@ -245,7 +245,7 @@ fn marker_during_verification_rejects_the_waiting_commits() {
         let again = send(&mut shard, version, request(ending, "g", 0, 5));
         assert_eq!(response_codes(&mut shard, again), None);
         let second_verification = verification_request(&mut shard);
-        assert_ne!(second_verification.errand, verification.errand);
+        assert_ne!(second_verification.effect_id, verification.effect_id);
     }
 }
 

@@ -5,6 +5,7 @@ use highwater_types::Timestamp;
 use proptest::prelude::*;
 
 use super::*;
+use crate::machine::Entry;
 
 const TOPIC: u128 = 0x16b7_0b68_9548_46ec_a2d0_a1cf_14bd_5d48;
 const MEMBER: &str = "UzH5itBNRviy7uJUyDganA";
@@ -78,20 +79,20 @@ fn the_life_of_a_member_writes_kafkas_bytes() {
     fixture.shard.advance_ms(ASSIGNED_AFTER_MS);
     fixture.heartbeat(&mut member);
     fixture.leave(&mut member);
-    assert_eq!(fixture.shard.log.0, kafkas());
+    assert_eq!(fixture.shard.log.records(), kafkas());
 }
 
 #[test]
 fn a_member_of_kafka_continues_without_new_records() {
     let mut fixture = fixture();
     let before_leaving = kafkas()[..11].to_vec();
-    fixture.shard.log = ShareLog(before_leaving.clone());
-    fixture.shard.replay_log(ShareGroups::new(Arc::new(SETTINGS)));
+    fixture.shard.log = TestLog::of(before_leaving.clone());
+    fixture.shard.replay_log(fixture.shard.fresh());
     fixture.shard.loaded();
     fixture.complete_effects();
     let response = fixture.heartbeat(&mut Member { epoch: 3, ..Member::new(MEMBER, &[]) });
     assert_eq!((response.error_code, response.member_epoch, response.assignment), (0, 3, None));
-    assert_eq!(fixture.shard.log.0, before_leaving);
+    assert_eq!(fixture.shard.log.records(), before_leaving);
 }
 
 proptest! {
@@ -104,10 +105,10 @@ proptest! {
         for (in_value, at, byte) in changes {
             *at.get_mut(value.as_mut().filter(|_| in_value).unwrap_or(&mut key)) = byte;
         }
-        if let Ok(Some(record)) = ShareGroupRecord::decode(&key, value.as_deref()) {
-            ShareGroupsHard::default().apply(&record);
-            let KeyValue { key, value } = record.encode();
-            prop_assert_eq!(ShareGroupRecord::decode(&key, value.as_deref()), Ok(Some(record)));
+        if let Ok(Some(record)) = GroupShard::decode(&key, value.as_deref()) {
+            GroupShard::apply(&mut Default::default(), &Entry::Record(record.clone()));
+            let KeyValue { key, value } = GroupShard::encode(&record);
+            prop_assert_eq!(GroupShard::decode(&key, value.as_deref()), Ok(Some(record)));
         }
     }
 }

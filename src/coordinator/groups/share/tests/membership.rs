@@ -52,7 +52,8 @@ fn a_step_back_of_the_wall_clock_does_not_stall_assignments() {
 #[test]
 fn a_deleted_group_frees_all_its_memory() {
     let mut fixture = Fixture::new();
-    let bytes = |fixture: &Fixture| fixture.shard.machine.state_bytes(&fixture.shard.hard);
+    let bytes =
+        |fixture: &Fixture| fixture.shard.machine.share.state_bytes(&fixture.shard.hard.share);
     fixture.topic("t", 1_000);
     let mut members = [Member::new("a", &["t"])];
     fixture.settle(&mut members);
@@ -60,9 +61,9 @@ fn a_deleted_group_frees_all_its_memory() {
     assert!(bytes(&fixture) > 2 * 1_000 * size_of::<TopicIdPartition>());
     fixture.leave(&mut members[0]);
     assert!(bytes(&fixture) < 1_000, "an idle group takes nothing for each partition");
-    fixture.administer(ShareAdministration::DeleteGroup);
+    fixture.administer(Administration::DeleteGroup);
     fixture.complete_effects();
     assert_eq!(bytes(&fixture), 0);
     fixture.shard.log.compact();
-    assert_eq!(fixture.shard.log.0, []);
+    assert_eq!(fixture.shard.log.records(), []);
 }

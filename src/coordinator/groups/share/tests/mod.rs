@@ -6,101 +6,40 @@ mod membership;
 mod operations;
 mod simulation;
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use highwater_metadata::{Image, Topic};
-use highwater_types::{Offset, TopicName};
+use highwater_types::Offset;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::*;
-use crate::groups::test_groups::partition;
-use crate::groups::{Call, Client};
-use crate::machine::{LogProducer, Write};
-use crate::test_shard::{Log, TestShard};
+use crate::groups::test_groups::{TestGroups, TestLog};
+use crate::groups::{Call, Client, GroupCommand, GroupEffect, GroupSettings, GroupShard};
+use crate::machine::{KeyValue, Machine};
 
 const GROUP: &str = "g-share";
 
-/// The defaults of Kafka 4.4.
-const SETTINGS: MembershipSettings = MembershipSettings {
-    new_topics_start_at_zero: true,
-    session_timeout_ms: 45_000,
-    heartbeat_interval_ms: 5_000,
-    assignment_interval_ms: 1_000,
-    members_max: 200,
-};
-
-impl ShareSettingsSource for MembershipSettings {
-    fn resolve(&self, _: &Image, _: &str) -> Self {
-        *self
-    }
-}
-
-#[derive(Default)]
-struct ShareLog(Vec<KeyValue>);
-
-impl Log<ShareGroups> for ShareLog {
-    fn append(&mut self, write: &Write<ShareGroupRecord>) {
-        let Write::Record(record) = write else { panic!("{write:?} is transactional") };
-        self.0.push(record.encode());
-    }
-
-    fn read(&self, mut each: impl FnMut(&Entry<ShareGroupRecord>)) {
-        for KeyValue { key, value } in &self.0 {
-            let record = ShareGroupRecord::decode(key, value.as_deref()).expect("well formed");
-            each(&Entry::Record(record.expect("a record of a share group")));
-        }
-    }
-
-    fn producers(&self) -> Vec<LogProducer> {
-        Vec::new()
-    }
-}
-
-impl ShareLog {
-    /// Keeps the last record of each key, unless it is a tombstone.
-    fn compact(&mut self) {
-        let last: HashMap<_, _> = self.0.iter().map(|record| record.key.clone()).zip(0..).collect();
-        let all = std::mem::take(&mut self.0).into_iter().zip(0..);
-        let kept =
-            all.filter(|(record, index)| last[&record.key] == *index && record.value.is_some());
-        self.0 = kept.map(|(record, _)| record).collect();
-    }
-}
-
 struct Fixture {
-    shard: TestShard<ShareGroups, ShareLog, StateChanges>,
+    shard: TestGroups,
     /// The start offsets in the share coordinator.
     states: BTreeMap<TopicIdPartition, Option<Offset>>,
 }
 
 impl Fixture {
     fn new() -> Self {
-        let shard = TestShard::with_machine(ShareGroups::new(Arc::new(SETTINGS)), Image::default());
+        let shard = TestGroups::new(GroupSettings::default());
         Self { shard, states: BTreeMap::new() }
     }
 
     /// Creates a topic or adds partitions to it.
     fn topic(&mut self, name: &str, partitions: usize) -> TopicId {
-        let known = self.shard.image.topic(name).map(|topic| topic.id);
-        let id = known.unwrap_or_else(|| self.shard.new_uuid());
-        let name = TopicName::new(name).unwrap();
-        let topic =
-            Arc::new(Topic { id, name: name.clone(), partitions: vec![partition(); partitions] });
-        Arc::make_mut(&mut self.shard.image.topics).insert(name, Arc::clone(&topic));
-        Arc::make_mut(&mut self.shard.image.topics_by_id).insert(id, topic);
-        self.shard.turn(ShareGroups::image_changed);
-        id
+        self.shard.topic(name, partitions)
     }
 
     fn delete_topic(&mut self, name: &str) {
-        let image = &mut self.shard.image;
-        let Some(topic) = Arc::make_mut(&mut image.topics).remove(name) else { return };
-        Arc::make_mut(&mut image.topics_by_id).remove(&topic.id);
-        Arc::make_mut(&mut image.removed_topics).push_back(topic.id);
-        self.states.retain(|at, _| at.topic != topic.id);
-        self.shard.turn(ShareGroups::image_changed);
+        let Some(id) = self.shard.image.topic(name).map(|topic| topic.id) else { return };
+        self.states.retain(|at, _| at.topic != id);
+        self.shard.delete_topic(name);
     }
 
     /// Sends a heartbeat, and updates the member as a client would.
@@ -114,8 +53,9 @@ impl Fixture {
             .with_member_epoch(member.epoch)
             .with_subscribed_topic_names(is_full.then(|| topics.collect()));
         let client = Client { id: "golden-g-share".into(), host: "/127.0.0.1".into() };
-        let command = ShareGroupCommand::Heartbeat(Call { version: 1, client, request });
-        let ShareGroupReply::Heartbeat(response) = self.shard.call(command) else { panic!() };
+        let command = ShareGroupCommand::Heartbeat(Call::new(1, client, request));
+        let reply = self.shard.call(GroupCommand::Share(command));
+        let GroupReply::Share(ShareGroupReply::Heartbeat(response)) = reply else { panic!() };
         member.epoch = response.member_epoch.max(0);
         if member.epoch == 0 || response.assignment.is_some() {
             let topics =
@@ -143,8 +83,17 @@ impl Fixture {
         }
     }
 
-    fn administer(&mut self, request: ShareAdministration) -> Token {
-        self.shard.send(ShareGroupCommand::Administer(GROUP.into(), request))
+    fn administer(&mut self, request: Administration) -> Token {
+        let group = GROUP.into();
+        self.shard.send(match request {
+            Administration::ResetOffsets(offsets) => {
+                GroupCommand::Share(ShareGroupCommand::ResetOffsets { group, offsets })
+            }
+            Administration::DeleteOffsets(topics) => {
+                GroupCommand::Share(ShareGroupCommand::DeleteOffsets { group, topics })
+            }
+            Administration::DeleteGroup => GroupCommand::DeleteGroup(group),
+        })
     }
 
     /// Applies the first `count` changes of an effect to the share coordinator.
@@ -162,12 +111,19 @@ impl Fixture {
     fn report(&mut self, effect: StateChanges, succeeded: bool) {
         let StateChanges { group, operation, .. } = effect;
         let result = succeeded.then_some(()).ok_or(ShareGroupError::StateUnavailable);
-        self.shard.call(ShareGroupCommand::StateChanged { group, operation, result });
+        self.shard.call(GroupCommand::Share(ShareGroupCommand::StateChanged {
+            group,
+            operation,
+            result,
+        }));
     }
 
     fn take_effect(&mut self) -> Option<StateChanges> {
         assert!(self.shard.effects_emitted.len() <= 1, "a group runs one operation at a time");
-        self.shard.effects_emitted.pop()
+        match self.shard.effects_emitted.pop()? {
+            GroupEffect::ChangeShareState(changes) => Some(changes),
+            other => panic!("{other:?}"),
+        }
     }
 
     fn complete_effects(&mut self) {
@@ -179,15 +135,15 @@ impl Fixture {
 
     /// Simulates a crash, and checks that the log restores the hard state and its size.
     fn restart(&mut self) {
-        let before = std::mem::take(&mut self.shard.hard);
-        self.shard.replay_log(ShareGroups::new(Arc::new(SETTINGS)));
-        let after = &self.shard.hard;
+        let before = std::mem::take(&mut self.shard.hard.share);
+        self.shard.replay_log(self.shard.fresh());
+        let after = &self.shard.hard.share;
         assert_eq!((after.get(GROUP), after.bytes()), (before.get(GROUP), before.bytes()));
         self.shard.loaded();
     }
 
     fn initialized(&self) -> Vec<TopicIdPartition> {
-        self.shard.hard.initialized_partitions(GROUP).collect()
+        self.shard.hard.share.initialized_partitions(GROUP).collect()
     }
 }
 

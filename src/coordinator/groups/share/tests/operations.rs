@@ -20,7 +20,7 @@ fn offsets(fixture: &Fixture) -> Vec<Option<i64>> {
 #[test]
 fn an_interrupted_deletion_is_finished_after_a_restart() {
     let (mut fixture, topic) = used_group();
-    fixture.administer(ShareAdministration::DeleteOffsets(vec![topic]));
+    fixture.administer(Administration::DeleteOffsets(vec![topic]));
     let effect = fixture.take_effect().unwrap();
     fixture.change_states(&effect, 1);
     fixture.restart();
@@ -32,7 +32,7 @@ fn an_interrupted_deletion_is_finished_after_a_restart() {
 fn an_interrupted_reset_discards_nothing_that_it_has_not_reached() {
     let (mut fixture, topic) = used_group();
     let to_zero = [0, 1].map(|index| (TopicIdPartition::new(topic, index), Some(Offset::ZERO)));
-    fixture.administer(ShareAdministration::ResetOffsets(to_zero.into()));
+    fixture.administer(Administration::ResetOffsets(to_zero.into()));
     let effect = fixture.take_effect().unwrap();
     fixture.change_states(&effect, 1);
     fixture.restart();
@@ -43,13 +43,14 @@ fn an_interrupted_reset_discards_nothing_that_it_has_not_reached() {
 #[test]
 fn a_member_that_joins_during_a_deletion_keeps_the_group_and_gets_new_state() {
     let (mut fixture, _) = used_group();
-    let deletion = fixture.administer(ShareAdministration::DeleteGroup);
+    let deletion = fixture.administer(Administration::DeleteGroup);
     let mut members = [Member::new("b", &["t"])];
     fixture.heartbeat(&mut members[0]);
     assert_eq!(members[0].assigned, []);
     fixture.settle(&mut members);
     let reply = fixture.shard.take(deletion);
-    assert!(matches!(reply, Some(ShareGroupReply::GroupDeleted(Err(ShareGroupError::NotEmpty)))));
+    let Some(GroupReply::DeleteGroup(result)) = reply else { panic!("{reply:?}") };
+    assert_eq!(result.error_code, ShareGroupError::NotEmpty.code().number());
     assert_eq!((offsets(&fixture), members[0].assigned.len()), (vec![None, None], 2));
 }
 
@@ -115,7 +116,7 @@ fn a_topic_that_is_created_again_starts_at_zero_until_its_offsets_are_deleted() 
     assert_eq!(offsets(&fixture), [Some(0), Some(0)]);
 
     fixture.leave(&mut members[0]);
-    fixture.administer(ShareAdministration::DeleteOffsets(vec![topic]));
+    fixture.administer(Administration::DeleteOffsets(vec![topic]));
     fixture.complete_effects();
     fixture.settle(&mut [Member::new("c", &["t"])]);
     assert_eq!(offsets(&fixture), [None, None]);
@@ -125,7 +126,8 @@ fn a_topic_that_is_created_again_starts_at_zero_until_its_offsets_are_deleted() 
 fn an_awaited_topic_is_stored_in_a_tagged_field() {
     let mut fixture = Fixture::new();
     fixture.heartbeat(&mut Member::new("a", &["new"]));
-    let record = fixture.shard.log.0.iter().find(|record| record.key.starts_with(&[0, 15]));
+    let record =
+        fixture.shard.log.records().into_iter().find(|record| record.key.starts_with(&[0, 15]));
     // The version, three empty arrays, and one field: its tag, its size, its version, one name.
     let expected = b"\x00\x00\x01\x01\x01\x01\xd7\x90\x01\x06\x01\x02\x04new";
     assert_eq!(record.unwrap().value.as_deref(), Some(&expected[..]));
@@ -134,11 +136,12 @@ fn an_awaited_topic_is_stored_in_a_tagged_field() {
 #[test]
 fn the_queue_of_requests_is_bounded() {
     let (mut fixture, topic) = used_group();
-    let request = || ShareAdministration::DeleteOffsets(vec![topic]);
+    let request = || Administration::DeleteOffsets(vec![topic]);
     let tokens: Vec<_> = (0..100).map(|_| fixture.administer(request())).collect();
     fixture.complete_effects();
     let replies = tokens.into_iter().map(|token| fixture.shard.take(token).expect("a response"));
-    let succeeded = replies.filter(|reply| matches!(reply, ShareGroupReply::OffsetsDeleted(Ok(_))));
+    let succeeded = replies
+        .filter(|reply| matches!(reply, GroupReply::Share(ShareGroupReply::DeleteOffsets(Ok(_)))));
     // One was running, and the others were queued.
     assert_eq!(succeeded.count(), 1 + 64);
 }

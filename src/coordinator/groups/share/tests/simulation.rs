@@ -107,13 +107,13 @@ impl Simulation {
     fn administer(&mut self, topic: &str) {
         let Some(topic) = self.fixture.shard.image.topic(topic).cloned() else { return };
         let request = match self.below(3) {
-            0 => ShareAdministration::DeleteGroup,
-            1 => ShareAdministration::DeleteOffsets(vec![topic.id]),
-            _ => ShareAdministration::ResetOffsets(
+            0 => Administration::DeleteGroup,
+            1 => Administration::DeleteOffsets(vec![topic.id]),
+            _ => Administration::ResetOffsets(
                 partitions_of(&topic).map(|at| (at, Some(Offset::ZERO))).collect(),
             ),
         };
-        let deletes_group = matches!(request, ShareAdministration::DeleteGroup);
+        let deletes_group = matches!(request, Administration::DeleteGroup);
         let token = self.fixture.administer(request);
         // A request that is refused at once must discard nothing.
         if self.fixture.shard.take(token).is_none() {
@@ -138,7 +138,7 @@ impl Simulation {
         fixture.settle(members);
         fixture.settle(members);
         assert!(waiting.iter().all(|token| fixture.shard.take(*token).is_some()));
-        let group = fixture.shard.hard.get(GROUP).expect("it has members");
+        let group = fixture.shard.hard.share.get(GROUP).expect("it has members");
         assert!(members.iter().all(|member| member.epoch == group.metadata.epoch));
         let subscribed = |member: &Member| -> BTreeSet<_> {
             let topics = member.topics.iter().filter_map(|name| fixture.shard.image.topic(name));

@@ -74,7 +74,7 @@ fn an_invalid_topology_is_rejected_and_changes_nothing() {
         request.topology.as_mut().unwrap().epoch = -1;
         let code = fixture.send(request).response.error_code;
         assert_eq!(code, ErrorCode::StreamsInvalidTopologyEpoch.number());
-        assert_eq!((fixture.shard.log.0.len(), fixture.state_bytes()), (0, 0));
+        assert_eq!((fixture.shard.log.len(), fixture.state_bytes()), (0, 0));
     }
 }
 
@@ -124,8 +124,8 @@ fn mutated_records_and_messages_never_panic_and_a_failed_request_writes_nothing(
                 .iter_mut()
                 .filter(|_| random.next_u64().is_multiple_of(4))
                 .for_each(|bytes| mutate(&random, bytes));
-            if StreamsGroupRecord::decode(&key, value.as_deref()).is_ok() {
-                fixture.shard.log.0.push(KeyValue { key, value });
+            if GroupShard::decode(&key, value.as_deref()).is_ok() {
+                fixture.shard.log.push(KeyValue { key, value });
             }
         }
         fixture.restart();
@@ -135,16 +135,16 @@ fn mutated_records_and_messages_never_panic_and_a_failed_request_writes_nothing(
                 continue;
             };
             let group = GroupId::new(&request.group_id);
-            let written = fixture.shard.log.0.len();
+            let written = fixture.shard.log.len();
             let response = fixture.send(request).response;
-            assert!(response.error_code == 0 || fixture.shard.log.0.len() == written);
-            fixture.shard.call(StreamsCommand::Describe(group));
+            assert!(response.error_code == 0 || fixture.shard.log.len() == written);
+            fixture.shard.call(GroupCommand::Streams(StreamsCommand::Describe(group)));
         }
         for mut body in responses.clone() {
             mutate(&random, &mut body);
             let _ = DescribeResponse::read(&mut StructReader::new(&body), 1);
         }
         fixture.shard.advance_ms(45_000);
-        assert!(fixture.shard.machine.active.is_empty());
+        assert!(fixture.shard.machine.streams.active.is_empty());
     }
 }

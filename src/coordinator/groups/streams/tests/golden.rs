@@ -20,8 +20,8 @@ pub(super) fn records() -> Vec<KeyValue> {
 fn kafkas_records_are_encoded_again_byte_for_byte() {
     let records = records();
     for record in &records {
-        let decoded = StreamsGroupRecord::decode(&record.key, record.value.as_deref()).unwrap();
-        assert_eq!(&decoded.unwrap().encode(), record);
+        let decoded = GroupShard::decode(&record.key, record.value.as_deref()).unwrap();
+        assert_eq!(&GroupShard::encode(&decoded.unwrap()), record);
     }
     for kind in [17, 19, 20, 21, 22, 23] {
         assert!(
@@ -33,11 +33,11 @@ fn kafkas_records_are_encoded_again_byte_for_byte() {
 
 #[test]
 fn kafkas_groups_are_loaded_with_and_without_compaction() {
-    let mut fixture = Fixture::new(defaults(), 0);
-    fixture.shard.log = StreamsLog(records());
+    let mut fixture = Fixture::new(streams_defaults(), 0);
+    fixture.shard.log = TestLog::of(records());
     for _ in 0..2 {
         fixture.restart();
-        let hard = &fixture.shard.hard;
+        let hard = &fixture.shard.hard.streams;
         assert!(!hard.contains("app"), "it was deleted");
         let states = ["stale", "grows", "delayed"].map(|id| hard.get(id).unwrap().state());
         assert_eq!(states, [GroupState::Reconciling, GroupState::NotReady, GroupState::Assigning]);

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn members_are_told_to_return_when_the_initial_delay_ends() {
-    let mut fixture = Fixture::new(defaults(), 2);
+    let mut fixture = Fixture::new(streams_defaults(), 2);
     let mut a = Member::new("a", "p");
     let mut b = Member::new("b", "q");
     assert_eq!(fixture.heartbeat(&mut a).heartbeat_interval_ms, 3_001);
@@ -19,7 +19,7 @@ fn members_are_told_to_return_when_the_initial_delay_ends() {
 
 #[test]
 fn a_group_that_lacks_its_sources_keeps_the_full_interval() {
-    let mut fixture = Fixture::new(defaults(), 0);
+    let mut fixture = Fixture::new(streams_defaults(), 0);
     assert_eq!(fixture.heartbeat(&mut Member::new("a", "p")).heartbeat_interval_ms, 5_000);
 }
 
@@ -62,7 +62,7 @@ fn a_member_that_does_not_revoke_is_removed_after_its_rebalance_timeout() {
 
 #[test]
 fn a_member_that_has_missed_its_assignment_gets_it_again() {
-    let mut fixture = Fixture::new(defaults(), 2);
+    let mut fixture = Fixture::new(streams_defaults(), 2);
     let mut a = Member::new("a", "p");
     fixture.heartbeat(&mut a);
     fixture.shard.advance_ms(3_000);
@@ -74,7 +74,7 @@ fn a_member_that_has_missed_its_assignment_gets_it_again() {
 
 #[test]
 fn the_previous_epoch_is_fenced_if_an_unassigned_subtopology_is_listed_without_tasks() {
-    let mut fixture = Fixture::new(defaults(), 2);
+    let mut fixture = Fixture::new(streams_defaults(), 2);
     let mut a = Member::new("a", "p");
     fixture.heartbeat(&mut a);
     fixture.shard.advance_ms(3_000);
@@ -251,8 +251,8 @@ fn only_new_members_and_larger_metadata_count_as_growth() {
     fixture.heartbeat(&mut a);
     let grows = |request| {
         let client = Client { id: "".into(), host: "".into() };
-        let command = StreamsCommand::Heartbeat(Box::new(Call { version: 1, client, request }));
-        fixture.shard.machine.grows(&fixture.shard.hard, &command)
+        let command = StreamsCommand::Heartbeat(Box::new(Call::new(1, client, request)));
+        fixture.shard.machine.grows(&fixture.shard.hard, &GroupCommand::Streams(command))
     };
     assert!(!grows(a.request()) && !grows(join));
     assert!(grows(Member::new("b", "p").request()));

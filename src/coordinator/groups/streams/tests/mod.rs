@@ -7,10 +7,6 @@ mod golden;
 mod membership;
 mod simulation;
 
-use std::collections::HashMap;
-use std::convert::Infallible;
-
-use highwater_config::{Layers, Overrides, StaticValues};
 use highwater_metadata::Topic;
 use highwater_types::TopicName;
 use highwater_types::error_code::ErrorCode;
@@ -19,56 +15,17 @@ use super::messages::{Endpoint, Topology};
 use super::records::Subtopology;
 use super::tasks::{Role, Task, Tasks};
 use super::*;
-use crate::groups::Client;
-use crate::groups::test_groups::partition;
-use crate::machine::{LogProducer, Write};
-use crate::test_shard::{Log, TestShard};
+use crate::groups::test_groups::{TestGroups, TestLog, partition, streams_defaults};
+use crate::groups::{Client, GroupCommand, GroupSettings, GroupShard};
+use crate::machine::{KeyValue, Machine};
 
 const GROUP: &str = "app";
 
-impl StreamsSettingsSource for StreamsSettings {
-    fn resolve(&self, _: &Image, _: &str) -> Self {
-        self.clone()
-    }
-}
-
-fn defaults() -> StreamsSettings {
-    StreamsSettings::resolve(Layers::from_statics(&StaticValues::default()), &Overrides::new())
-}
-
 fn without_delays() -> StreamsSettings {
-    StreamsSettings { initial_rebalance_delay_ms: 0, assignment_interval_ms: 0, ..defaults() }
-}
-
-#[derive(Default)]
-struct StreamsLog(Vec<KeyValue>);
-
-impl Log<StreamsGroups> for StreamsLog {
-    fn append(&mut self, write: &Write<StreamsGroupRecord>) {
-        let Write::Record(record) = write else { panic!("{write:?} is transactional") };
-        self.0.push(record.encode());
-    }
-
-    fn read(&self, mut each: impl FnMut(&Entry<StreamsGroupRecord>)) {
-        for KeyValue { key, value } in &self.0 {
-            let record = StreamsGroupRecord::decode(key, value.as_deref()).expect("well formed");
-            each(&Entry::Record(record.expect("a record of a streams group")));
-        }
-    }
-
-    fn producers(&self) -> Vec<LogProducer> {
-        Vec::new()
-    }
-}
-
-impl StreamsLog {
-    /// Keeps the last record of each key, unless it is a tombstone.
-    fn compact(&mut self) {
-        let last: HashMap<_, _> = self.0.iter().map(|record| record.key.clone()).zip(0..).collect();
-        let all = std::mem::take(&mut self.0).into_iter().zip(0..);
-        let kept =
-            all.filter(|(record, index)| last[&record.key] == *index && record.value.is_some());
-        self.0 = kept.map(|(record, _)| record).collect();
+    StreamsSettings {
+        initial_rebalance_delay_ms: 0,
+        assignment_interval_ms: 0,
+        ..streams_defaults()
     }
 }
 
@@ -91,16 +48,14 @@ fn counting() -> Topology {
 }
 
 struct Fixture {
-    shard: TestShard<StreamsGroups, StreamsLog, Infallible>,
-    settings: StreamsSettings,
+    shard: TestGroups,
 }
 
 impl Fixture {
     /// All topics of [`counting`] exist.
     fn new(settings: StreamsSettings, partitions: usize) -> Self {
-        let machine = StreamsGroups::new(Arc::new(settings.clone()), Arc::default());
-        let shard = TestShard::with_machine(machine, Image::default());
-        let mut fixture = Self { shard, settings };
+        let shard = TestGroups::with_streams_settings(GroupSettings::default(), settings);
+        let mut fixture = Self { shard };
         for name in ["in", "repartition", "changelog"] {
             fixture.set_topic(name, partitions);
         }
@@ -117,13 +72,16 @@ impl Fixture {
         if partitions > 0 {
             topics.insert(name, Arc::new(topic));
         }
-        self.shard.turn(StreamsGroups::image_changed);
+        self.shard.turn(GroupShard::image_changed);
     }
 
     fn send(&mut self, request: HeartbeatRequest) -> HeartbeatReply {
         let client = Client { id: "test".into(), host: "/127.0.0.1".into() };
-        let command = StreamsCommand::Heartbeat(Box::new(Call { version: 1, client, request }));
-        let StreamsReply::Heartbeat(reply) = self.shard.call(command) else { unreachable!() };
+        let command = StreamsCommand::Heartbeat(Box::new(Call::new(1, client, request)));
+        let GroupReply::Streams(reply) = self.shard.call(GroupCommand::Streams(command)) else {
+            panic!()
+        };
+        let StreamsReply::Heartbeat(reply) = *reply else { panic!() };
         reply
     }
 
@@ -136,17 +94,16 @@ impl Fixture {
     }
 
     fn restart(&mut self) {
-        let machine = StreamsGroups::new(Arc::new(self.settings.clone()), Arc::default());
-        self.shard.replay_log(machine);
+        self.shard.replay_log(self.shard.fresh());
         self.shard.loaded();
     }
 
     fn group(&self) -> &StreamsGroup {
-        self.shard.hard.get(GROUP).expect("the group exists")
+        self.shard.hard.streams.get(GROUP).expect("the group exists")
     }
 
     fn state_bytes(&self) -> usize {
-        self.shard.machine.state_bytes(&self.shard.hard)
+        self.shard.machine.streams.state_bytes(&self.shard.hard.streams)
     }
 }
 

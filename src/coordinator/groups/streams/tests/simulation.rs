@@ -24,7 +24,8 @@ struct Simulation {
 fn tasks_never_run_twice_and_the_group_converges() {
     for seed in seeds(300) {
         println!("seed {seed}");
-        let settings = StreamsSettings { standby_replicas: seed as usize % 3, ..defaults() };
+        let settings =
+            StreamsSettings { standby_replicas: seed as usize % 3, ..streams_defaults() };
         let member = |index: u64| Member {
             instance: (index % 3 == 2).then(|| format!("instance-{index}")),
             ..Member::new(&index.to_string(), &(index % (1 + seed % 4)).to_string())
@@ -101,14 +102,14 @@ impl Simulation {
         if self.below(2) == 0 {
             self.fixture.shard.log.compact();
         }
-        let before = std::mem::take(&mut self.fixture.shard.hard);
+        let before = std::mem::take(&mut self.fixture.shard.hard.streams);
         self.fixture.restart();
-        let after = &self.fixture.shard.hard;
+        let after = &self.fixture.shard.hard.streams;
         assert_eq!((after.get(GROUP), after.bytes()), (before.get(GROUP), before.bytes()));
     }
 
     fn check_exclusion(&self) {
-        let Some(group) = self.fixture.shard.hard.get(GROUP) else { return };
+        let Some(group) = self.fixture.shard.hard.streams.get(GROUP) else { return };
         let mut active = HashSet::new();
         let mut users = HashMap::new();
         for member in
@@ -135,14 +136,16 @@ impl Simulation {
         }
         assert_eq!(self.fixture.group().state(), GroupState::Stable);
         let processes: HashSet<_> = self.members.iter().map(|member| &member.process).collect();
-        let standbys = 5 * self.fixture.settings.standby_replicas.min(processes.len() - 1);
+        let shard = &self.fixture.shard;
+        let settings = shard.machine.streams.settings.resolve(&shard.image, GROUP);
+        let standbys = 5 * settings.standby_replicas.min(processes.len() - 1);
         let running = |role| self.members.iter().map(|member| member.count(role)).sum::<usize>();
         assert_eq!((running(Role::Active), running(Role::Standby)), (10, standbys));
 
         self.fixture.shard.advance_ms(45_000);
         assert_eq!(self.fixture.group().state(), GroupState::Empty);
-        self.fixture.shard.turn(|_, turn| StreamsGroups::delete(turn, &GROUP.into()));
+        self.fixture.shard.turn(|_, turn| delete(turn, &GROUP.into()));
         self.fixture.shard.log.compact();
-        assert_eq!((self.fixture.state_bytes(), self.fixture.shard.log.0.len()), (0, 0));
+        assert_eq!((self.fixture.state_bytes(), self.fixture.shard.log.len()), (0, 0));
     }
 }
