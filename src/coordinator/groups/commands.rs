@@ -98,3 +98,8 @@ pub(crate) fn check_response_size<M: Machine>(
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
+
+/// False for a blank id in a heartbeat.
+pub(crate) fn is_set(id: &str) -> bool {
+    !id.trim().is_empty()
+}

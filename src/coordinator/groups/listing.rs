@@ -137,17 +137,6 @@ const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 impl GroupFilter {
     /// An empty list matches everything. Case and surrounding whitespace are ignored.
     pub fn new<S: Deref<Target = str>>(states: &[S], types: &[S]) -> Self {
-        let select = |wanted: &[S], known: &[&'static str]| {
-            let is_wanted = |name: &&str| {
-                // Kafka's filters spell this one state differently from its responses.
-                let alias = if *name == "NotReady" { "not_ready" } else { *name };
-                let mut wanted = wanted.iter().map(|filter| filter.trim());
-                wanted.any(|filter| {
-                    filter.eq_ignore_ascii_case(name) || filter.eq_ignore_ascii_case(alias)
-                })
-            };
-            (!wanted.is_empty()).then(|| known.iter().copied().filter(is_wanted).collect())
-        };
         Self { states: select(states, &STATES), types: select(types, &TYPES) }
     }
 
@@ -155,6 +144,22 @@ impl GroupFilter {
         self.states.as_ref().is_none_or(|states| states.contains(&group.state))
             && self.types.as_ref().is_none_or(|types| types.contains(&group.group_type))
     }
+}
+
+/// The names in `known` that a filter selects; `None` if there is no filter.
+fn select<S: Deref<Target = str>>(
+    wanted: &[S],
+    known: &[&'static str],
+) -> Option<Vec<&'static str>> {
+    let names = known.iter().copied();
+    let selected = names.filter(|name| wanted.iter().any(|filter| selects(filter.trim(), name)));
+    (!wanted.is_empty()).then(|| selected.collect())
+}
+
+fn selects(filter: &str, name: &str) -> bool {
+    // Kafka's filters spell this one state differently from its responses.
+    filter.eq_ignore_ascii_case(name)
+        || name == "NotReady" && filter.eq_ignore_ascii_case("not_ready")
 }
 
 impl GroupShard {

@@ -332,6 +332,6 @@ fn strip_caret(name: &str) -> (&str, bool) {
 }
 
 fn hexadecimal(digits: &str) -> Option<u32> {
-    let value = u32::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'));
-    value.filter(|value| *value <= char::MAX.into())
+    let value = u32::from_str_radix(digits, 16).ok()?;
+    (!digits.starts_with('+') && value <= char::MAX.into()).then_some(value)
 }

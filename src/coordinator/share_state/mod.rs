@@ -206,7 +206,7 @@ impl ShareStates {
 
 /// Without batches, no record above the start offset is finished.
 fn summary(state: &ShareState) -> ShareState {
-    let implied = state.start_offset.filter(|_| state.batches.is_empty()).map(|_| 0);
+    let implied = (state.start_offset.is_some() && state.batches.is_empty()).then_some(0);
     let delivery_complete_count = state.delivery_complete_count.or(implied);
     ShareState { delivery_complete_count, ..state.summary() }
 }
@@ -238,7 +238,7 @@ fn initialize(
             state_epoch,
             leader_epoch,
             start_offset,
-            delivery_complete_count: start_offset.filter(|_| !is_mirrored).map(|_| 0),
+            delivery_complete_count: (start_offset.is_some() && !is_mirrored).then_some(0),
             batches: Vec::new(),
         },
     };

@@ -68,9 +68,10 @@ fn check_expected_producer(
     metadata: &Transaction,
     current: Option<ProducerIdAndEpoch>,
 ) -> Result<(), TransactionError> {
-    let Some(current) = current.filter(|_| metadata.producer.epoch != ProducerEpoch::NONE) else {
+    let Some(current) = current else { return Ok(()) };
+    if metadata.producer.epoch == ProducerEpoch::NONE {
         return Ok(());
-    };
+    }
     let is_current = match metadata.state {
         TransactionState::Ongoing => current == metadata.client(),
         _ => [metadata.producer.id, metadata.next_id].contains(&current.id),

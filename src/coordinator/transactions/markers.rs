@@ -85,10 +85,13 @@ pub(super) fn is_half_message(transaction: &Transaction) -> bool {
 /// on another broker. A running one enforces the timeout itself.
 pub(super) fn check_back_wait_ms(turn: &TransactionTurn<'_>, transaction: &Transaction) -> i64 {
     let is_gateway_remote = turn.image.features.contains_key(cluster_version::FEATURE);
-    let deadline =
-        transaction.deadline().filter(|_| is_gateway_remote && is_half_message(transaction));
-    let overdue_ms = deadline.map(|deadline| turn.now.wall.get().saturating_sub(deadline.get()));
-    overdue_ms.map_or(0, |overdue_ms| CHECK_BACK_GRACE_MS.saturating_sub(overdue_ms))
+    match transaction.deadline() {
+        Some(deadline) if is_gateway_remote && is_half_message(transaction) => {
+            let overdue_ms = turn.now.wall.get().saturating_sub(deadline.get());
+            CHECK_BACK_GRACE_MS.saturating_sub(overdue_ms)
+        }
+        _ => 0,
+    }
 }
 
 /// Starts the timeout of an ongoing transaction.

@@ -81,7 +81,7 @@ impl Transaction {
 
     /// The id and epoch that requests must carry.
     pub(super) fn client(&self) -> ProducerIdAndEpoch {
-        self.successor().filter(|_| self.is_kept()).unwrap_or(self.producer)
+        if self.is_kept() { self.successor().unwrap_or(self.producer) } else { self.producer }
     }
 
     /// Whether [`Self::kept`] needs a new producer id. A successor never gets the last epoch of an

@@ -46,10 +46,11 @@ pub(crate) fn protocols_bytes(protocols: &Protocols) -> usize {
 /// The memory used by a group's record. Subscriptions and assignments share their buffers with the
 /// soft state and are not counted, even if they have changed since the last generation.
 pub(crate) fn record_bytes(value: &ClassicGroupValue) -> usize {
-    let member = |member: &ClassicGroupMember| {
-        RECORDED_MEMBER_BYTES + member.client_id.len() + member.client_host.len()
-    };
-    RECORD_BYTES + value.members.iter().map(member).sum::<usize>()
+    RECORD_BYTES + value.members.iter().map(recorded_member_bytes).sum::<usize>()
+}
+
+fn recorded_member_bytes(member: &ClassicGroupMember) -> usize {
+    RECORDED_MEMBER_BYTES + member.client_id.len() + member.client_host.len()
 }
 
 /// True for a new group or member, or for a known member whose subscription is much larger than

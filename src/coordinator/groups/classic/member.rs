@@ -96,10 +96,7 @@ impl Protocols {
 
     /// Copies the protocols of a JoinGroup request out of its frame.
     pub(crate) fn from_request(protocols: &[JoinGroupRequestProtocol]) -> Self {
-        let copied = |protocol: &JoinGroupRequestProtocol| {
-            (Arc::from(protocol.name.as_str()), Bytes::copy_from_slice(&protocol.metadata))
-        };
-        Self::new(protocols.iter().map(copied))
+        Self::new(protocols.iter().map(copy_protocol))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Bytes)> {
@@ -114,6 +111,10 @@ impl Protocols {
     pub fn subscription(&self, protocol: &str) -> Option<&Bytes> {
         self.0.iter().find(|(name, _)| &**name == protocol).map(|(_, subscription)| subscription)
     }
+}
+
+fn copy_protocol(protocol: &JoinGroupRequestProtocol) -> (Arc<str>, Bytes) {
+    (Arc::from(protocol.name.as_str()), Bytes::copy_from_slice(&protocol.metadata))
 }
 
 /// The most pending members per group. Each uses about 300 bytes including its timer.

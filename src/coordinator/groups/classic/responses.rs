@@ -103,8 +103,7 @@ pub(crate) fn describe(shard: &GroupShard, id: &GroupId) -> DescribedGroup {
     let Some(group) = shard.classic.get(id) else {
         return named.with_group_state(StrBytes::from_static_str("Dead"));
     };
-    let is_stable = group.state == State::Stable;
-    let protocol = group.protocol.as_deref().filter(|_| is_stable);
+    let protocol = if group.state == State::Stable { group.protocol.as_deref() } else { None };
     named
         .with_group_state(StrBytes::from_static_str(group.state.name()))
         .with_protocol_type(text(group.protocol_type.as_deref().unwrap_or("")))

@@ -64,7 +64,6 @@ impl GroupContext<'_, '_> {
         if request.generation_id != self.group.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |requested: Option<&str>, actual: Option<&str>| matches!((requested, actual), (Some(requested), Some(actual)) if requested != actual);
         let group = &self.group;
         if differs(request.protocol_type.as_deref(), group.protocol_type.as_deref())
             || differs(request.protocol_name.as_deref(), group.protocol.as_deref())
@@ -129,4 +128,8 @@ impl GroupContext<'_, '_> {
             self.renew_session(&id);
         }
     }
+}
+
+fn differs(requested: Option<&str>, actual: Option<&str>) -> bool {
+    matches!((requested, actual), (Some(requested), Some(actual)) if requested != actual)
 }

@@ -9,7 +9,8 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use super::error::HeartbeatError;
 use super::group::ConsumerGroup;
 use super::member::{
-    JOIN_EPOCH, LEAVE_EPOCH, Member, MemberState, MemberWithId, STATIC_LEAVE_EPOCH,
+    CurrentAssignment, JOIN_EPOCH, LEAVE_EPOCH, Member, MemberState, MemberWithId,
+    STATIC_LEAVE_EPOCH,
 };
 use super::partitions::{self, contains};
 use crate::groups::{Call, GroupSettings};
@@ -163,7 +164,22 @@ fn check_epoch(
 ) -> Result<(), HeartbeatError> {
     let received = request.member_epoch;
     let current = &member.current;
-    let owns_only_assigned = || match &request.topic_partitions {
+    let is_known = received == JOIN_EPOCH
+        || received == current.epoch
+        || (received < current.epoch
+            && received == current.previous_epoch
+            && owns_only_assigned(request, current));
+    if is_known {
+        return Ok(());
+    }
+    Err(HeartbeatError::FencedEpoch { received, known: current.epoch })
+}
+
+fn owns_only_assigned(
+    request: &ConsumerGroupHeartbeatRequest,
+    current: &CurrentAssignment,
+) -> bool {
+    match &request.topic_partitions {
         None => false,
         Some(owned) => {
             // As in Kafka, a topic counts even if it is listed without partitions.
@@ -172,14 +188,7 @@ fn check_epoch(
             owned.iter().all(|topic| topics.contains(topic.topic_id.as_bytes()))
                 && partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
         }
-    };
-    let is_known = received == JOIN_EPOCH
-        || received == current.epoch
-        || (received < current.epoch && received == current.previous_epoch && owns_only_assigned());
-    if is_known {
-        return Ok(());
     }
-    Err(HeartbeatError::FencedEpoch { received, known: current.epoch })
 }
 
 fn check_state(

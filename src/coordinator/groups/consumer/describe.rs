@@ -42,19 +42,18 @@ pub(crate) fn describe(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -
 
 /// Estimates the memory of the response, which repeats topic names for each member.
 fn response_bytes(image: &Image, group: &ConsumerGroup) -> usize {
-    let of_member = |(id, member): (&MemberId, &Member)| {
-        let names =
-            member.topics().iter().map(|topic| size_of::<WireTopicName>() + topic.as_str().len());
-        let targets =
-            group.target_of(id.as_str()).chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-                let name =
-                    image.topic_by_id(chunk[0].topic).map_or(0, |topic| topic.name.as_str().len());
-                size_of::<TopicPartitions>() + name + chunk.len() * size_of::<i32>()
-            });
-        // The current assignment is about as large as the target.
-        size_of::<DescribedMember>() + names.sum::<usize>() + 2 * targets.sum::<usize>()
-    };
-    group.members().map(of_member).sum()
+    group.members().map(|(id, member)| member_bytes(image, group, id, member)).sum()
+}
+
+fn member_bytes(image: &Image, group: &ConsumerGroup, id: &MemberId, member: &Member) -> usize {
+    let names =
+        member.topics().iter().map(|topic| size_of::<WireTopicName>() + topic.as_str().len());
+    let targets = group.target_of(id.as_str()).chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+        let name = image.topic_by_id(chunk[0].topic).map_or(0, |topic| topic.name.as_str().len());
+        size_of::<TopicPartitions>() + name + chunk.len() * size_of::<i32>()
+    });
+    // The current assignment is about as large as the target.
+    size_of::<DescribedMember>() + names.sum::<usize>() + 2 * targets.sum::<usize>()
 }
 
 fn describe_member(
@@ -86,15 +85,19 @@ fn describe_member(
 
 /// Omits deleted topics, whose names are unknown.
 fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
-    let topic = |chunk: &[TopicIdPartition]| {
-        let topic = image.topic_by_id(chunk[0].topic)?;
-        let partitions = chunk.iter().map(|at| at.partition.get()).collect();
-        let topic_partitions = TopicPartitions::default()
-            .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
-            .with_topic_name(WireTopicName(text(topic.name.as_str())))
-            .with_partitions(partitions);
-        Some(topic_partitions)
-    };
-    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(topic);
+    let topics = partitions
+        .chunk_by(|a, b| a.topic == b.topic)
+        .filter_map(|chunk| describe_topic(image, chunk));
     Assignment::default().with_topic_partitions(topics.collect())
+}
+
+/// `chunk` has the partitions of one topic. Returns `None` if it has been deleted.
+fn describe_topic(image: &Image, chunk: &[TopicIdPartition]) -> Option<TopicPartitions> {
+    let topic = image.topic_by_id(chunk[0].topic)?;
+    let partitions = chunk.iter().map(|at| at.partition.get()).collect();
+    let topic_partitions = TopicPartitions::default()
+        .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
+        .with_topic_name(WireTopicName(text(topic.name.as_str())))
+        .with_partitions(partitions);
+    Some(topic_partitions)
 }

@@ -106,13 +106,14 @@ fn heartbeat_response(
 }
 
 fn assignment(assigned: &[AssignedPartition]) -> Assignment {
-    let topic = |chunk: &[AssignedPartition]| {
-        TopicPartitions::default()
-            .with_topic_id(WireUuid::from_bytes(chunk[0].id.topic.to_bytes()))
-            .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
-    };
-    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic);
+    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic_partitions);
     Assignment::default().with_topic_partitions(topics.collect())
+}
+
+fn topic_partitions(chunk: &[AssignedPartition]) -> TopicPartitions {
+    TopicPartitions::default()
+        .with_topic_id(WireUuid::from_bytes(chunk[0].id.topic.to_bytes()))
+        .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
 }
 
 /// Handles a heartbeat that leaves the group. Returns the member that the caller must remove, or

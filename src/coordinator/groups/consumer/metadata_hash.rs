@@ -38,14 +38,15 @@ pub(super) fn of_leaders<'a>(
     locality: &Locality<'_>,
     topics: impl Iterator<Item = &'a Arc<Topic>>,
 ) -> i64 {
-    let of_topic = |topic: &Arc<Topic>| {
-        let mut bytes = topic.id.to_bytes().to_vec();
-        locality
-            .of_partitions(topic)
-            .for_each(|rack| put_count(&mut bytes, rack.unwrap_or(usize::MAX)));
-        hash(&bytes)
-    };
-    topics.map(of_topic).fold(0, i64::wrapping_add)
+    topics.map(|topic| of_topic_leaders(locality, topic)).fold(0, i64::wrapping_add)
+}
+
+fn of_topic_leaders(locality: &Locality<'_>, topic: &Topic) -> i64 {
+    let mut bytes = topic.id.to_bytes().to_vec();
+    locality
+        .of_partitions(topic)
+        .for_each(|rack| put_count(&mut bytes, rack.unwrap_or(usize::MAX)));
+    hash(&bytes)
 }
 
 fn of_topic(image: &Image, topic: &Topic) -> i64 {

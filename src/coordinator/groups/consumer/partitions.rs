@@ -56,13 +56,12 @@ pub(crate) fn topics(assigned: &[AssignedPartition]) -> impl Iterator<Item = Top
 }
 
 pub(crate) fn target_from_record(topics: &[TargetTopic]) -> Target {
-    let partitions_of = |topic: &TargetTopic| {
-        let id = topic.topic_id;
-        let of_topic =
-            move |partition: &PartitionIndex| TopicIdPartition { topic: id, partition: *partition };
-        topic.partitions.iter().map(of_topic).collect::<Vec<_>>()
-    };
-    let mut target: Target = topics.iter().flat_map(partitions_of).collect();
+    let mut target = Target::new();
+    for TargetTopic { topic_id: topic, partitions } in topics {
+        target.extend(
+            partitions.iter().map(|&partition| TopicIdPartition { topic: *topic, partition }),
+        );
+    }
     target.sort_unstable();
     target.dedup();
     target

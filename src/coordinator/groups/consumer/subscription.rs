@@ -218,21 +218,27 @@ fn preferred_assignor(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId)
 fn is_unchanged(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeatRequest>) -> bool {
     let request = &call.request;
     let client = &call.client;
-    let same =
-        |requested: Option<&str>, known: Option<&str>| requested.is_none() || requested == known;
     let instance = known.instance_id.as_ref().map(InstanceId::as_str);
     known.classic.is_none()
         && *known.client_id == *client.id
         && *known.client_host == *client.host
-        && same(request.instance_id.as_deref(), instance)
-        && same(request.rack_id.as_deref(), known.rack_id.as_deref())
-        && same(request.server_assignor.as_deref(), known.server_assignor.as_deref())
-        && same(request.subscribed_topic_regex.as_deref(), known.subscribed_topic_regex.as_deref())
+        && is_same(request.instance_id.as_deref(), instance)
+        && is_same(request.rack_id.as_deref(), known.rack_id.as_deref())
+        && is_same(request.server_assignor.as_deref(), known.server_assignor.as_deref())
+        && is_same(
+            request.subscribed_topic_regex.as_deref(),
+            known.subscribed_topic_regex.as_deref(),
+        )
         && (request.rebalance_timeout_ms == -1
             || request.rebalance_timeout_ms == known.rebalance_timeout_ms)
         && request.subscribed_topic_names.as_ref().is_none_or(|names| {
             topic_names(names.iter().map(|name| name.as_str())) == known.subscribed_topic_names
         })
+}
+
+/// A request omits what has not changed.
+fn is_same(requested: Option<&str>, known: Option<&str>) -> bool {
+    requested.is_none() || requested == known
 }
 
 /// The member's metadata, updated from the heartbeat. A classic member that sends one stops being
@@ -243,21 +249,18 @@ fn updated_metadata(
 ) -> ConsumerMemberValue {
     let Client { id, host } = &call.client;
     let request = &call.request;
-    let text = |requested: Option<&str>, known: &Option<String>| {
-        requested.map(str::to_owned).or_else(|| known.clone())
-    };
     let names = request.subscribed_topic_names.as_ref();
     let instance = request.instance_id.as_deref().map(InstanceId::new);
     ConsumerMemberValue {
         instance_id: instance.or_else(|| before.instance_id.clone()),
-        rack_id: text(request.rack_id.as_deref(), &before.rack_id),
+        rack_id: updated(request.rack_id.as_deref(), &before.rack_id),
         client_id: id.to_string(),
         client_host: host.to_string(),
         subscribed_topic_names: names.map_or_else(
             || before.subscribed_topic_names.clone(),
             |names| topic_names(names.iter().map(|name| name.as_str())),
         ),
-        subscribed_topic_regex: text(
+        subscribed_topic_regex: updated(
             request.subscribed_topic_regex.as_deref(),
             &before.subscribed_topic_regex,
         ),
@@ -265,9 +268,13 @@ fn updated_metadata(
             -1 => before.rebalance_timeout_ms,
             requested => requested,
         },
-        server_assignor: text(request.server_assignor.as_deref(), &before.server_assignor),
+        server_assignor: updated(request.server_assignor.as_deref(), &before.server_assignor),
         classic: None,
     }
+}
+
+fn updated(requested: Option<&str>, known: &Option<String>) -> Option<String> {
+    requested.map(str::to_owned).or_else(|| known.clone())
 }
 
 /// Sorts and deduplicates topic names. Invalid names are dropped, since no topic can ever have

@@ -81,14 +81,16 @@ fn assignor(settings: &GroupSettings, group: &ConsumerGroup) -> Assignor {
 
 /// The subscribed topics that exist, sorted by id.
 fn existing_topics(image: &Image, group: &ConsumerGroup) -> Vec<(AssignedTopic, TopicName)> {
-    let exists = |(name, _): (&TopicName, _)| {
-        let topic = image.topic(name.as_str())?;
-        let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        Some((AssignedTopic { id: topic.id, partitions }, name.clone()))
-    };
-    let mut topics: Vec<_> = group.topics().filter_map(exists).collect();
+    let mut topics: Vec<_> =
+        group.topics().filter_map(|(name, _)| existing_topic(image, name)).collect();
     topics.sort_unstable_by_key(|(topic, _)| topic.id);
     topics
+}
+
+fn existing_topic(image: &Image, name: &TopicName) -> Option<(AssignedTopic, TopicName)> {
+    let topic = image.topic(name.as_str())?;
+    let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+    Some((AssignedTopic { id: topic.id, partitions }, name.clone()))
 }
 
 fn assignment_spec<'a>(

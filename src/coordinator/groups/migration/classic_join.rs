@@ -96,7 +96,6 @@ fn check(
         return Err(JoinError { member, error: ErrorCode::InvalidSessionTimeout });
     }
     // Kafka throws these errors as exceptions, so its response has no member id.
-    let join_error = |error| JoinError { member: String::new(), error };
     let group = consumer_group(turn.hard(), id.as_str())
         .ok_or_else(|| join_error(ErrorCode::UnknownMemberId))?;
     if settings.consumer_migration == Migration::Disabled
@@ -122,6 +121,10 @@ fn check(
     let subscription = consumer_protocol::read_subscription(first.map_or(&[][..], |bytes| bytes))
         .map_err(|_| join_error(ErrorCode::InconsistentGroupProtocol))?;
     Ok(ValidatedJoin { admitted_member, subscription })
+}
+
+fn join_error(error: ErrorCode) -> JoinError {
+    JoinError { member: String::new(), error }
 }
 
 /// True if all classic members of the group support one of the request's protocols.
@@ -218,7 +221,6 @@ fn updated_metadata(
 ) -> ConsumerMemberValue {
     let request = &call.request;
     let instance = request.group_instance_id.as_deref().map(InstanceId::new);
-    let copied = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
     let protocols = request.protocols.iter();
     ConsumerMemberValue {
         instance_id: instance.or_else(|| before.instance_id.clone()),
@@ -237,7 +239,9 @@ fn updated_metadata(
         classic: Some(ClassicMemberMetadata {
             session_timeout_ms: request.session_timeout_ms,
             supported_protocols: protocols
-                .map(|protocol| (protocol.name.to_string(), copied(&protocol.metadata)))
+                .map(|protocol| {
+                    (protocol.name.to_string(), Bytes::copy_from_slice(&protocol.metadata))
+                })
                 .collect(),
         }),
     }

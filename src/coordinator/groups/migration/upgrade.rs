@@ -115,12 +115,11 @@ fn upgraded_member(
     id: &MemberId,
     member: &ClassicMember,
 ) -> Result<UpgradedMember, &'static str> {
-    let malformed = |Malformed| MALFORMED;
     let selected =
         group.protocol.as_deref().and_then(|protocol| member.protocols.subscription(protocol));
     let bytes = selected.or_else(|| member.protocols.iter().next().map(|(_, bytes)| bytes));
     let parsed = consumer_protocol::read_subscription(bytes.map_or(&[][..], |bytes| bytes))
-        .map_err(malformed)?;
+        .map_err(|Malformed| MALFORMED)?;
     let assigned = assigned(image, &member.assignment)?;
     let protocols = member.protocols.iter();
     let subscription = ConsumerMemberValue {
@@ -147,8 +146,7 @@ fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
     if bytes.is_empty() {
         return Ok(Target::new());
     }
-    let malformed = |Malformed| MALFORMED;
-    let assignment = consumer_protocol::read_assignment(bytes).map_err(malformed)?;
+    let assignment = consumer_protocol::read_assignment(bytes).map_err(|Malformed| MALFORMED)?;
     if assignment.has_user_data {
         return Err(NO_CUSTOM_ASSIGNOR);
     }
@@ -171,10 +169,9 @@ fn write_upgraded(
     generation: i32,
     members: Vec<UpgradedMember>,
 ) {
-    let group = || id.clone();
     for member in &members {
         turn.write(GroupRecord::ConsumerMember {
-            group: group(),
+            group: id.clone(),
             member: member.id.clone(),
             value: Some(member.subscription.clone()),
         });
@@ -184,11 +181,11 @@ fn write_upgraded(
     let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
     let metadata_hash = metadata_hash::of_group(turn.image, topics);
     let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
-    turn.write(GroupRecord::ConsumerGroup { group: group(), value });
+    turn.write(GroupRecord::ConsumerGroup { group: id.clone(), value });
     for member in &members {
         let topic_partitions = partitions::target_to_record(&member.assigned);
         turn.write(GroupRecord::TargetMember {
-            group: group(),
+            group: id.clone(),
             member: member.id.clone(),
             value: Some(TargetMemberValue { topic_partitions }),
         });
@@ -197,7 +194,7 @@ fn write_upgraded(
         assignment_epoch: generation,
         assignment_timestamp: Timestamp::new(0),
     });
-    turn.write(GroupRecord::TargetAssignment { group: group(), value });
+    turn.write(GroupRecord::TargetAssignment { group: id.clone(), value });
     for UpgradedMember { id: member, subscription, assigned } in members {
         let since_epoch = generation;
         let assigned: AssignedPartitions = assigned
@@ -216,6 +213,6 @@ fn write_upgraded(
         let value = Some(current.to_record());
         let session_ms = subscription.classic.map_or(0, |classic| classic.session_timeout_ms);
         timers::start_session(turn, id, &member, session_ms);
-        turn.write(GroupRecord::CurrentAssignment { group: group(), member, value });
+        turn.write(GroupRecord::CurrentAssignment { group: id.clone(), member, value });
     }
 }

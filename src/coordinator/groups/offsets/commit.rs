@@ -93,14 +93,28 @@ fn changes_nothing(
     turn: &GroupTurn<'_>,
     request: &OffsetCommitRequest,
 ) -> bool {
-    let offsets = &turn.hard().offsets;
     let group = request.group_id.as_str();
-    let is_stored = |topic: &OffsetCommitRequestTopic, partition: &OffsetCommitRequestPartition| {
-        let index = PartitionIndex::new(partition.partition_index);
-        let Some(stored) = offsets.get(group, &topic.name, index) else { return false };
-        let requested_id = Uuid::from_bytes(topic.topic_id.into_bytes());
-        let age_ms = turn.now.wall.get().saturating_sub(stored.commit_timestamp.get());
-        (0..shard.expiry.commit_refresh_ms).contains(&age_ms)
+    shard.expiry.commit_refresh_ms > 0
+        && request.retention_time_ms == DEFAULT_RETENTION
+        && request
+            .topics
+            .iter()
+            .all(|topic| topic.partitions.iter().all(|at| is_stored(shard, turn, group, topic, at)))
+}
+
+fn is_stored(
+    shard: &GroupShard,
+    turn: &GroupTurn<'_>,
+    group: &str,
+    topic: &OffsetCommitRequestTopic,
+    partition: &OffsetCommitRequestPartition,
+) -> bool {
+    let offsets = &turn.hard().offsets;
+    let index = PartitionIndex::new(partition.partition_index);
+    let Some(stored) = offsets.get(group, &topic.name, index) else { return false };
+    let requested_id = Uuid::from_bytes(topic.topic_id.into_bytes());
+    let age_ms = turn.now.wall.get().saturating_sub(stored.commit_timestamp.get());
+    (0..shard.expiry.commit_refresh_ms).contains(&age_ms)
             && turn.image.topic(&topic.name).is_some_and(|known| known.id == stored.topic_id)
             && (requested_id.is_zero() || requested_id == stored.topic_id)
             && stored.offset.get() == partition.committed_offset
@@ -109,10 +123,6 @@ fn changes_nothing(
             && stored.expire_timestamp.is_none()
             // A commit supersedes the offset of an open transaction.
             && !offsets.pending().is_unstable(group, &topic.name, index)
-    };
-    shard.expiry.commit_refresh_ms > 0
-        && request.retention_time_ms == DEFAULT_RETENTION
-        && request.topics.iter().all(|topic| topic.partitions.iter().all(|at| is_stored(topic, at)))
 }
 
 fn commit_topic(
@@ -131,7 +141,7 @@ fn commit_topic(
     let topic_id = known.map_or(Uuid::ZERO, |known| known.id);
     let requested_id = Uuid::from_bytes(requested.topic_id.into_bytes());
     // The topic was deleted, and possibly recreated, while the request was queued.
-    let topic = topic.filter(|_| requested_id.is_zero() || requested_id == topic_id);
+    let topic = if requested_id.is_zero() || requested_id == topic_id { topic } else { None };
     topic_response(requested, |partition| {
         let topic = topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");

@@ -96,8 +96,8 @@ fn copy(
     let has_members = !commit::accepts_outside_commit(shard, turn, group);
     let kind = GroupKind::of(shard, turn.hard(), group.as_str());
     let state_of = |topic: &TopicName| {
-        let state = turn.image.mirror_state(topic).filter(|_| topics.contains(topic));
-        state.filter(|topic| topic.state == MirrorState::Mirroring)
+        let state = turn.image.mirror_state(topic)?;
+        (topics.contains(topic) && state.state == MirrorState::Mirroring).then_some(state)
     };
     let stored = &turn.hard().offsets;
     let mut changes = Vec::new();
@@ -147,12 +147,13 @@ fn copy(
 /// A group that has had members or commits here still needs the copied offsets of idle partitions.
 fn has_moved(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> bool {
     let kind = GroupKind::of(shard, turn.hard(), group.as_str());
-    let is_local = |present: CommittedOffset<'_>| {
-        let mirrored = turn.image.mirror_state(present.topic);
-        mirrored.is_some_and(|topic| !topic.may_replace(present.commit_timestamp))
-    };
     kind.is_some_and(|kind| kind != GroupKind::Simple)
-        || turn.hard().offsets.of_group(group.as_str()).any(is_local)
+        || turn.hard().offsets.of_group(group.as_str()).any(|present| is_local(turn.image, present))
+}
+
+fn is_local(image: &Image, present: CommittedOffset<'_>) -> bool {
+    let mirrored = image.mirror_state(present.topic);
+    mirrored.is_some_and(|topic| !topic.may_replace(present.commit_timestamp))
 }
 
 fn write(
@@ -181,29 +182,38 @@ fn restamp(turn: &mut GroupTurn<'_>, timestamp: Timestamp, ends: &HashMap<TopicN
     let offsets = &turn.hard().offsets;
     let mut groups: Vec<_> = offsets.group_names().collect();
     groups.sort_unstable();
-    let restamped = |group: &str, committed: CommittedOffset<'_>| {
-        let index = usize::try_from(committed.partition.get()).ok()?;
-        let end = *ends.get(committed.topic)?.get(index)?;
-        let is_lowered = end < committed.offset;
-        let value = OffsetCommitValue {
-            offset: committed.offset.min(end),
-            leader_epoch: if is_lowered { LeaderEpoch::NONE } else { committed.leader_epoch },
-            metadata: committed.metadata.to_owned(),
-            commit_timestamp: timestamp,
-            expire_timestamp: None,
-            topic_id: committed.topic_id,
-        };
-        Some(GroupRecord::OffsetCommit {
-            group: GroupId::new(group),
-            topic: committed.topic.clone(),
-            partition: committed.partition,
-            value: Some(value),
-        })
+    let of_group = |group| {
+        offsets
+            .of_group(group)
+            .filter_map(move |committed| restamped(ends, timestamp, group, committed))
     };
-    let of_group =
-        |group| offsets.of_group(group).filter_map(move |committed| restamped(group, committed));
     let records: Vec<_> = groups.into_iter().flat_map(of_group).collect();
     records.into_iter().for_each(|record| turn.write(record));
+}
+
+fn restamped(
+    ends: &HashMap<TopicName, Vec<Offset>>,
+    timestamp: Timestamp,
+    group: &str,
+    committed: CommittedOffset<'_>,
+) -> Option<GroupRecord> {
+    let index = usize::try_from(committed.partition.get()).ok()?;
+    let end = *ends.get(committed.topic)?.get(index)?;
+    let is_lowered = end < committed.offset;
+    let value = OffsetCommitValue {
+        offset: committed.offset.min(end),
+        leader_epoch: if is_lowered { LeaderEpoch::NONE } else { committed.leader_epoch },
+        metadata: committed.metadata.to_owned(),
+        commit_timestamp: timestamp,
+        expire_timestamp: None,
+        topic_id: committed.topic_id,
+    };
+    Some(GroupRecord::OffsetCommit {
+        group: GroupId::new(group),
+        topic: committed.topic.clone(),
+        partition: committed.partition,
+        value: Some(value),
+    })
 }
 
 impl CopiedOffset {

@@ -98,7 +98,9 @@ impl PendingOffsets {
         let mut committed = Vec::new();
         for (group, topic, partition) in keys {
             let own = self.take(producer, &group, &topic, partition, outcome);
-            if let Some(own) = own.filter(|_| outcome == TransactionResult::Commit) {
+            if let Some(own) = own
+                && outcome == TransactionResult::Commit
+            {
                 committed.push((group, topic, partition, own));
             }
         }

@@ -17,6 +17,7 @@ use super::commands::ShareGroupError;
 use super::group::{ShareGroup, TOPIC_BYTES, subscription_bytes};
 use super::records::{ShareGroupEntry, ShareMemberValue};
 use super::{ShareGroups, assignment, operations, state_partitions, write};
+use crate::groups::commands::is_set;
 use crate::groups::consumer::member::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::TargetAssignmentValue;
@@ -58,10 +59,6 @@ pub(super) fn handle(
 }
 
 fn validate(turn: &GroupTurn<'_>, request: &Request) -> Result<(), ShareGroupError> {
-    let require = |holds: bool, otherwise| {
-        if holds { Ok(()) } else { Err(ShareGroupError::InvalidRequest(otherwise)) }
-    };
-    let is_set = |name: &str| !name.trim().is_empty();
     let id_chars = request.member_id.encode_utf16().take(MEMBER_ID_CHARS_MAX + 1).count();
     require((1..=MEMBER_ID_CHARS_MAX).contains(&id_chars), "Invalid member id in the request.")?;
     require(is_set(&request.member_id), "MemberId can't be empty.")?;
@@ -78,6 +75,10 @@ fn validate(turn: &GroupTurn<'_>, request: &Request) -> Result<(), ShareGroupErr
         Some(limit) => Err(ShareGroupError::SubscriptionTooLarge(limit)),
         None => Ok(()),
     }
+}
+
+fn require(holds: bool, otherwise: &'static str) -> Result<(), ShareGroupError> {
+    if holds { Ok(()) } else { Err(ShareGroupError::InvalidRequest(otherwise)) }
 }
 
 fn join_or_stay(

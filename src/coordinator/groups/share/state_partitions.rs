@@ -38,14 +38,6 @@ pub(super) struct StatePartitions {
 
 impl StatePartitions {
     pub(super) fn of(value: &StatePartitionsValue) -> Self {
-        let flatten = |topics: &[NamedPartitions]| {
-            let mut all = BTreeSet::new();
-            for NamedPartitions { topic_id: topic, partitions, .. } in topics {
-                let identify = |&partition| TopicIdPartition { topic: *topic, partition };
-                all.extend(partitions.iter().map(identify));
-            }
-            all
-        };
         let mut initialized = PartitionRuns::default();
         initialized.extend(flatten(&value.initialized));
         Self {
@@ -112,25 +104,37 @@ impl StatePartitions {
     }
 
     fn to_value(&self, image: &Image) -> StatePartitionsValue {
-        let name = |id| {
-            image.topic_by_id(id).map_or(UNKNOWN_TOPIC, |topic| topic.name.as_str()).to_owned()
-        };
-        let by_topic = |partitions: Vec<TopicIdPartition>| {
-            let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
-            let topics = topics.map(|chunk| NamedPartitions {
-                topic_id: chunk[0].topic,
-                topic_name: name(chunk[0].topic),
-                partitions: chunk.iter().map(|at| at.partition).collect(),
-            });
-            topics.collect()
-        };
         StatePartitionsValue {
-            initializing: by_topic(self.initializing.iter().copied().collect()),
-            initialized: by_topic(self.initialized.iter().collect()),
-            deleting: self.deleting.iter().map(|id| (*id, name(*id))).collect(),
+            initializing: by_topic(image, self.initializing.iter().copied().collect()),
+            initialized: by_topic(image, self.initialized.iter().collect()),
+            deleting: self.deleting.iter().map(|id| (*id, topic_name(image, *id))).collect(),
             awaited: self.awaited.clone(),
         }
     }
+}
+
+fn topic_name(image: &Image, id: TopicId) -> String {
+    image.topic_by_id(id).map_or(UNKNOWN_TOPIC, |topic| topic.name.as_str()).to_owned()
+}
+
+fn by_topic(image: &Image, partitions: Vec<TopicIdPartition>) -> Vec<NamedPartitions> {
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+    let topics = topics.map(|chunk| NamedPartitions {
+        topic_id: chunk[0].topic,
+        topic_name: topic_name(image, chunk[0].topic),
+        partitions: chunk.iter().map(|at| at.partition).collect(),
+    });
+    topics.collect()
+}
+
+fn flatten(topics: &[NamedPartitions]) -> BTreeSet<TopicIdPartition> {
+    let mut all = BTreeSet::new();
+    for NamedPartitions { topic_id: topic, partitions, .. } in topics {
+        all.extend(
+            partitions.iter().map(|&partition| TopicIdPartition { topic: *topic, partition }),
+        );
+    }
+    all
 }
 
 fn name_of(topic: &NamedPartitions) -> Option<(TopicId, TopicName)> {

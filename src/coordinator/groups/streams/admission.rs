@@ -5,10 +5,11 @@ use std::collections::{BTreeSet, HashSet};
 
 use highwater_types::error_code::ErrorCode;
 
-use super::group::{Member, MemberState, StreamsGroup};
+use super::group::{Assignment, Member, MemberState, StreamsGroup};
 use super::messages::{HeartbeatRequest, HeartbeatResponse, TaskIds};
 use super::tasks::{Role, Tasks};
 use super::topology::{self, ConfiguredTopology, InvalidTopology};
+use crate::groups::commands::is_set;
 use crate::groups::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::{GroupId, MemberId};
 
@@ -17,7 +18,6 @@ const HOST_BYTES_MAX: usize = 255;
 
 /// Checks the fields of a request against each other.
 pub(super) fn validate(request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
-    let is_set = |text: &str| !text.trim().is_empty();
     let mut subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     require(
         subtopologies.all(|subtopology| subtopology.source_topic_regex.is_empty()),
@@ -141,25 +141,30 @@ pub(super) fn check_epoch(
     owned: Option<&Tasks>,
 ) -> Result<(), HeartbeatError> {
     let received = request.member_epoch;
-    let owns_only_assigned = || {
-        // As in Kafka, a subtopology counts even if it is listed without partitions.
-        let subtopologies: BTreeSet<_> =
-            current.assigned.iter().map(|(role, task, _)| (role, &*task.subtopology)).collect();
-        Role::ALL.into_iter().zip(task_lists(request)).all(|(role, list)| {
-            let mut listed = list.into_iter().flatten();
-            listed.all(|tasks| subtopologies.contains(&(role, tasks.subtopology_id.as_str())))
-        }) && owned.is_some_and(|owned| {
-            owned.iter().all(|(role, task, _)| current.assigned.contains(role, task))
-        })
-    };
     let is_previous = received < current.epoch && received == current.previous_epoch;
-    if received != current.epoch && !(is_previous && owns_only_assigned()) {
+    if received != current.epoch && !(is_previous && owns_only_assigned(request, owned, current)) {
         return Err(HeartbeatError::FencedEpoch { received, known: current.epoch });
     }
     if current.state == MemberState::Unknown && !owned.is_some_and(Tasks::is_empty) {
         return Err(HeartbeatError::UnknownState);
     }
     Ok(())
+}
+
+fn owns_only_assigned(
+    request: &HeartbeatRequest,
+    owned: Option<&Tasks>,
+    current: &Assignment,
+) -> bool {
+    // As in Kafka, a subtopology counts even if it is listed without partitions.
+    let subtopologies: BTreeSet<_> =
+        current.assigned.iter().map(|(role, task, _)| (role, &*task.subtopology)).collect();
+    Role::ALL.into_iter().zip(task_lists(request)).all(|(role, list)| {
+        let mut listed = list.into_iter().flatten();
+        listed.all(|tasks| subtopologies.contains(&(role, tasks.subtopology_id.as_str())))
+    }) && owned.is_some_and(|owned| {
+        owned.iter().all(|(role, task, _)| current.assigned.contains(role, task))
+    })
 }
 
 /// Checks that the reported tasks exist, which is known only once the group is ready.

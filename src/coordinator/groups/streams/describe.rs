@@ -57,31 +57,33 @@ pub(super) fn failed(error: &HeartbeatError) -> DescribedGroup {
 
 /// With an image, internal topics have their actual partition counts instead of the requested ones.
 fn describe_topology(topology: &Topology, image: Option<&Image>) -> DescribedTopology {
-    let names = |names: &[String]| {
-        let mut names = names.to_vec();
-        names.sort_unstable();
-        names
-    };
-    let internal = |topics: &[InternalTopic]| {
-        let mut topics = topics.to_vec();
-        topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        for topic in &mut topics {
-            let count =
-                image.and_then(|image| image.topic(&topic.name)?.partitions.len().try_into().ok());
-            topic.partitions = count.unwrap_or(topic.partitions);
-        }
-        topics
-    };
     let described = topology.subtopologies.iter().map(|subtopology| DescribedSubtopology {
         id: subtopology.id.clone(),
-        source_topics: names(&subtopology.source_topics),
-        repartition_sink_topics: names(&subtopology.repartition_sink_topics),
-        changelog_topics: internal(&subtopology.changelog_topics),
-        repartition_source_topics: internal(&subtopology.repartition_source_topics),
+        source_topics: sorted_names(&subtopology.source_topics),
+        repartition_sink_topics: sorted_names(&subtopology.repartition_sink_topics),
+        changelog_topics: describe_internal(image, &subtopology.changelog_topics),
+        repartition_source_topics: describe_internal(image, &subtopology.repartition_source_topics),
     });
     let mut subtopologies: Vec<_> = described.collect();
     subtopologies.sort_unstable_by(|a, b| a.id.cmp(&b.id));
     DescribedTopology { epoch: topology.epoch, subtopologies: Some(subtopologies) }
+}
+
+fn describe_internal(image: Option<&Image>, topics: &[InternalTopic]) -> Vec<InternalTopic> {
+    let mut topics = topics.to_vec();
+    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    for topic in &mut topics {
+        let count =
+            image.and_then(|image| image.topic(&topic.name)?.partitions.len().try_into().ok());
+        topic.partitions = count.unwrap_or(topic.partitions);
+    }
+    topics
+}
+
+fn sorted_names(names: &[String]) -> Vec<String> {
+    let mut names = names.to_vec();
+    names.sort_unstable();
+    names
 }
 
 fn describe_member(
@@ -92,13 +94,6 @@ fn describe_member(
 ) -> DescribedMember {
     let metadata = member.metadata.clone();
     let reported = activity.and_then(|activity| activity.offsets_of(id));
-    let sorted = |offsets: &[TaskOffset]| {
-        let mut offsets = offsets.to_vec();
-        offsets.sort_by(|a, b| {
-            (&a.subtopology_id, a.partition).cmp(&(&b.subtopology_id, b.partition))
-        });
-        offsets
-    };
     DescribedMember {
         member_id: id.to_string(),
         member_epoch: member.current.epoch,
@@ -110,10 +105,17 @@ fn describe_member(
         process_id: metadata.process_id,
         user_endpoint: metadata.user_endpoint,
         client_tags: metadata.client_tags,
-        task_offsets: reported.map_or(Vec::new(), |reported| sorted(&reported.offsets)),
-        task_end_offsets: reported.map_or(Vec::new(), |reported| sorted(&reported.end_offsets)),
+        task_offsets: reported.map_or(Vec::new(), |reported| sorted_offsets(&reported.offsets)),
+        task_end_offsets: reported
+            .map_or(Vec::new(), |reported| sorted_offsets(&reported.end_offsets)),
         assignment: member.current.assigned.to_lists(),
         target_assignment: group.target_of(id).to_lists(),
         is_classic: false,
     }
+}
+
+fn sorted_offsets(offsets: &[TaskOffset]) -> Vec<TaskOffset> {
+    let mut offsets = offsets.to_vec();
+    offsets.sort_by(|a, b| (&a.subtopology_id, a.partition).cmp(&(&b.subtopology_id, b.partition)));
+    offsets
 }

@@ -45,7 +45,7 @@ pub(super) fn check(
     }
     let activity = shard.active.get(id);
     let cached = activity.and_then(|activity| activity.resolved.as_ref());
-    let current = cached.filter(|_| activity.is_some_and(|activity| activity.is_current));
+    let current = if activity.is_some_and(|activity| activity.is_current) { cached } else { None };
     let settings = match current {
         Some(resolved) => Arc::clone(&resolved.settings),
         None => Arc::new(shard.settings.resolve(turn.image, id.as_str())),
@@ -153,9 +153,6 @@ pub(super) fn apply(
 
 /// Keeps what follows from a new metadata image.
 fn adopt(activity: &mut Activity, group: &StreamsGroup, resolved: Resolved) {
-    let serves_queries = |member: &Member| {
-        member.metadata.user_endpoint.is_some() && !member.current.assigned.is_empty()
-    };
     // An input topic may have grown although no task has changed.
     if activity.resolved.as_ref().is_some_and(|old| old.topology != resolved.topology)
         && group.members.values().any(serves_queries)
@@ -163,6 +160,10 @@ fn adopt(activity: &mut Activity, group: &StreamsGroup, resolved: Resolved) {
         activity.endpoints.invalidate();
     }
     activity.set_resolved(resolved, 2 * group.topology.as_deref().map_or(0, Wire::heap_bytes));
+}
+
+fn serves_queries(member: &Member) -> bool {
+    member.metadata.user_endpoint.is_some() && !member.current.assigned.is_empty()
 }
 
 fn group_of<'a>(turn: &'a GroupTurn<'_>, id: &GroupId) -> &'a StreamsGroup {
@@ -177,7 +178,7 @@ fn update_epoch(
     member_changed: bool,
 ) -> bool {
     let group = group_of(turn, id);
-    let validated = group.topology.as_ref().filter(|_| topology.problem.is_none());
+    let validated = if topology.problem.is_none() { group.topology.as_ref() } else { None };
     let next = StreamsEpochValue {
         metadata_hash: topology.metadata_hash,
         validated_topology_epoch: validated.map_or(NO_TOPOLOGY_EPOCH, |topology| topology.epoch),

@@ -61,7 +61,7 @@ fn updated_metadata(
 ) -> StreamsMemberValue {
     let mut client_tags = request.client_tags.clone().unwrap_or(known.client_tags);
     client_tags.sort_by(|a, b| a.key.cmp(&b.key));
-    let old_endpoint = known.user_endpoint.filter(|_| request.member_epoch != JOIN_EPOCH);
+    let old_endpoint = if request.member_epoch == JOIN_EPOCH { None } else { known.user_endpoint };
     StreamsMemberValue {
         instance_id: request.instance_id.clone().or(known.instance_id),
         rack_id: request.rack_id.clone().or(known.rack_id),
@@ -114,7 +114,9 @@ pub(super) fn leave(
     let group = group.ok_or_else(|| HeartbeatError::UnknownGroup(id.clone()))?;
     let member = MemberId::new(&request.member_id);
     // As in Kafka, the request counts even if its sender has already been removed or fenced.
-    if let Some(activity) = shard.active.get_mut(id).filter(|_| request.shutdown_application) {
+    if request.shutdown_application
+        && let Some(activity) = shard.active.get_mut(id)
+    {
         activity.shutdown_requester.get_or_insert_with(|| member.clone());
     }
     let current = &admission::find_member(group, request)?.current;

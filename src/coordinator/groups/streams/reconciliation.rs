@@ -84,7 +84,9 @@ impl<'a> Difference<'a> {
             let old_role = Role::ALL.into_iter().find(|old| assigned.contains(*old, task));
             if is_withheld(group, id, member, role, task) {
                 difference.is_withheld = true;
-            } else if let Some(old_role) = old_role.filter(|_| role != Role::Active) {
+            } else if let Some(old_role) = old_role
+                && role != Role::Active
+            {
                 difference.kept.insert(role, task.clone(), 0);
                 if old_role != Role::Active {
                     difference.to_revoke.remove(old_role, task);

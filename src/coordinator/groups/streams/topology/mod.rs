@@ -228,14 +228,15 @@ fn check_subtopology(subtopology: &Subtopology) -> Result<(), InvalidTopology> {
             return Err(InvalidTopology::NegativePartitions(topic.name.clone(), topic.partitions));
         }
     }
-    let are_below = |indexes: &[i16], len| {
-        indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < len))
-    };
     let are_listed = subtopology.copartition_groups.iter().all(|group| {
         are_below(&group.source_topics, source_topics.len())
             && are_below(&group.repartition_source_topics, repartition_source_topics.len())
     });
     if are_listed { Ok(()) } else { Err(InvalidTopology::CopartitionIndex(id.clone())) }
+}
+
+fn are_below(indexes: &[i16], len: usize) -> bool {
+    indexes.iter().all(|index| usize::try_from(*index).is_ok_and(|index| index < len))
 }
 
 fn at_most(count: usize, max: usize, what: &'static str) -> Result<(), InvalidTopology> {
