@@ -4,10 +4,10 @@ use std::mem;
 
 use super::consumer::member::LEAVE_EPOCH;
 use super::idle::with_group;
-use super::migration::{self, consumer_heartbeat};
 use super::{
     Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn,
-    GroupsHard, HardGroup, admin, admission, classic, consumer, offsets, ownership, records,
+    GroupsHard, HardGroup, admin, admission, classic, consumer, migration, offsets, ownership,
+    records,
 };
 use crate::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 
@@ -173,7 +173,7 @@ impl GroupShard {
             }
             Command::Leave(call) => classic::leave(self, turn, call, token),
             Command::ConsumerHeartbeat(call) => {
-                consumer_heartbeat::handle(self, turn, &call, token)
+                migration::consumer_heartbeat(self, turn, &call, token)
             }
             Command::CommitOffsets(call) => offsets::commit(self, turn, &call, token),
             Command::CommitInTransaction(call) => {

@@ -21,7 +21,7 @@ mod dispatch;
 mod idle;
 mod interest;
 mod listing;
-mod migration;
+pub(super) mod migration;
 mod offsets;
 mod ownership;
 pub mod plain_member;
@@ -61,8 +61,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use self::classic::group::ClassicGroup;
 use self::classic::records::ClassicGroupValue;
+use self::consumer::epoch::SeenTopics;
 use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
-use self::consumer::metadata_updates::SeenTopics;
 use self::consumer::partitions::TopicIdPartition;
 use self::consumer::records::{
     ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, RegularExpressionValue,
@@ -86,7 +86,7 @@ use crate::transactions::TransactionError;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use commands::check_response_size;
 pub use commands::{Call, Client, GroupOverview, MarkerError, VerifyTransaction};
-pub use consumer::metadata_updates::TopicVisibility;
+pub use consumer::epoch::TopicVisibility;
 pub(crate) use idle::{IdleGroup, with_group};
 pub(crate) use listing::GroupKind;
 pub use listing::{GroupFilter, GroupSummary};

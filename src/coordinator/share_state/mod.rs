@@ -5,7 +5,6 @@
 //! is not compacted, so a shard that has accumulated enough records asks for pruning; the broker
 //! then has it write a snapshot of every share-partition, and deletes the records before those.
 
-mod batches;
 pub mod records;
 mod stored;
 #[cfg(test)]
@@ -18,9 +17,9 @@ use std::convert::Infallible;
 use highwater_types::{LeaderEpoch, Offset};
 
 use self::records::{ShareRecord, Snapshot, Update};
-pub use self::stored::StoredStates;
-pub use self::types::{Annotation, DeliveryState, SharePartitionKey, ShareState, StateBatch};
-use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+pub use stored::StoredStates;
+pub use types::{Annotation, DeliveryState, SharePartitionKey, ShareState, StateBatch};
 
 /// The log is pruned after this many records, plus [`PRUNE_RECORDS_PER_KEY`] for each
 /// share-partition. This bounds the time to load a shard.

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::batches;
 use super::records::{ShareRecord, Snapshot, Update};
-use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use super::types::{self, DeliveryState, SharePartitionKey, ShareState, StateBatch};
 use crate::packed::{PackedMap, Packer, Unpacker};
 use crate::topic_counts::TopicCounts;
 
@@ -181,9 +180,9 @@ impl Stored {
 
     fn merge_batches(&mut self, new: &[StateBatch]) {
         let state = &mut self.current.state;
-        new.iter().for_each(|batch| batches::merge(&mut state.batches, batch));
+        new.iter().for_each(|batch| types::merge(&mut state.batches, batch));
         if let Some(start) = state.start_offset {
-            batches::trim(&mut state.batches, start);
+            types::trim(&mut state.batches, start);
         }
         if self.annotation_bytes > 0 || new.iter().any(|batch| batch.annotation.is_some()) {
             self.annotation_bytes = state.batches.iter().map(annotation_bytes).sum();

@@ -326,13 +326,13 @@ proptest! {
         let mut merged = Vec::new();
         let mut model = BTreeMap::new();
         for batch in new {
-            batches::merge(&mut merged, &batch);
+            types::merge(&mut merged, &batch);
             for offset in batch.first.get().max(start)..=batch.last.get() {
                 let rank = (batch.delivery_count, batch.state);
                 model.entry(offset).and_modify(|highest: &mut (_, _)| *highest = rank.max(*highest)).or_insert(rank);
             }
         }
-        batches::trim(&mut merged, Offset::new(start));
+        types::trim(&mut merged, Offset::new(start));
         let offsets = merged.iter().flat_map(|batch| {
             (batch.first.get()..=batch.last.get()).map(|offset| (offset, (batch.delivery_count, batch.state)))
         });

@@ -58,7 +58,7 @@ impl TransactionsHard {
     pub fn two_phase_ids(&self) -> impl Iterator<Item = &TransactionalId> {
         let is_two_phase = |transaction: &Transaction| {
             transaction.state == super::TransactionState::Ongoing
-                && transaction.timeout_ms == super::two_phase::NO_TIMEOUT_MS
+                && transaction.timeout_ms == super::init_producer_id::NO_TIMEOUT_MS
         };
         self.active().filter_map(move |(id, transaction)| is_two_phase(transaction).then_some(id))
     }

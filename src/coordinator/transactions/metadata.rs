@@ -12,7 +12,7 @@ use highwater_types::{
     TransactionVersion,
 };
 
-use super::two_phase::NO_TIMEOUT_MS;
+use super::init_producer_id::NO_TIMEOUT_MS;
 
 /// The highest epoch. It is never given to a producer, so every producer can be fenced by a higher
 /// epoch.

@@ -9,8 +9,8 @@
 //! This module dispatches commands. `metadata` defines the state transitions; `init_producer_id`,
 //! `add_partitions` and `end_txn` choose the transition for a request; `markers` completes prepared
 //! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids;
-//! `two_phase` hands an ongoing transaction to a new producer; `outcome` searches the log for a
-//! transaction that a partition still has open; `losses` acts on a repair of the log.
+//! `outcome` searches the log for a transaction that a partition still has open; `losses` acts on a
+//! repair of the log.
 
 mod add_partitions;
 mod commands;
@@ -31,8 +31,6 @@ mod simulation;
 mod test_coordinator;
 #[cfg(test)]
 mod tests;
-mod topic_ids;
-mod two_phase;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -41,10 +39,10 @@ use highwater_config::Layers;
 use highwater_observe::Metrics;
 use highwater_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
+use self::add_partitions::TopicIds;
 use self::delayed::{DelayedCommands, PendingCommand};
 use self::expiry::ExpiryRound;
 use self::markers::PendingMarkers;
-use self::topic_ids::TopicIds;
 use crate::TransactionalId;
 use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 pub use commands::{
@@ -54,11 +52,11 @@ pub use commands::{
 };
 pub use describe::for_each_listed;
 pub use hard_state::TransactionsHard;
+pub use init_producer_id::TwoPhase;
 pub use markers::GATEWAY_TRANSACTIONS;
 pub use metadata::{Transaction, TransactionState};
 pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
-pub use two_phase::TwoPhase;
 
 /// A turn on a shard of the transaction coordinator.
 pub type TransactionTurn<'a> = Turn<'a, TransactionShard>;

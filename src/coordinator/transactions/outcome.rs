@@ -10,7 +10,7 @@ use highwater_types::{
     ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionResult, TransactionVersion,
 };
 
-use super::two_phase::NO_TIMEOUT_MS;
+use super::init_producer_id::NO_TIMEOUT_MS;
 use super::{Transaction, TransactionState};
 
 /// A transaction that is open in a partition.

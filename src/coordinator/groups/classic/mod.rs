@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A group's live state is a [`ClassicGroup`] (soft state). Only the last completed generation is
-//! persisted; see `persist`. A response that depends on a record is produced in the turn that
+//! persisted; see `records`. A response that depends on a record is produced in the turn that
 //! writes the record, so it is sent once the record is durable.
 //!
 //! A heartbeat costs three lookups and a timer update, and copies no string. Work proportional to
@@ -41,7 +41,6 @@ pub(crate) mod records;
 pub(super) mod responses;
 pub(super) mod sessions;
 mod subscription;
-mod sync;
 #[cfg(test)]
 mod tests;
 

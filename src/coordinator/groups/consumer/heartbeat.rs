@@ -9,8 +9,7 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid as WireUuid;
 
-use super::admission::{self, AdmittedMember, Caller};
-use super::error::HeartbeatError;
+use super::admission::{self, AdmittedMember, Caller, HeartbeatError};
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
 use super::{fencing, reconciliation, subscription, target_assignment, timeouts_of, timers};

@@ -11,19 +11,16 @@ pub(super) mod admission;
 mod assignor;
 mod commit;
 mod describe;
-mod epoch;
-pub(super) mod error;
+pub(crate) mod epoch;
 pub(super) mod fencing;
 pub(crate) mod footprint;
 pub(crate) mod group;
 pub(super) mod heartbeat;
 pub(crate) mod member;
 pub(super) mod metadata_hash;
-pub(crate) mod metadata_updates;
 pub(crate) mod partitions;
 pub(super) mod reconciliation;
 pub(crate) mod records;
-pub(super) mod replay;
 pub(super) mod subscription;
 pub(super) mod target_assignment;
 #[cfg(test)]
@@ -38,13 +35,13 @@ use super::{GroupShard, GroupTurn, consumer_group};
 use crate::GroupId;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
-pub(super) use metadata_updates::image_changed;
-pub(super) use replay::apply;
+pub(super) use epoch::image_changed;
+pub(super) use records::apply;
 pub(super) use subscription::{has_outdated_patterns, match_new_topics, may_match_patterns};
 
 /// Records the current topics and starts the timers of every consumer group after a load.
 pub(super) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
-    metadata_updates::record_topics(shard, turn);
+    epoch::record_topics(shard, turn);
     timers::loaded(shard, turn);
 }
 
@@ -58,7 +55,7 @@ pub(super) fn delete(
     if !state.is_empty() {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    replay::write(turn, group);
+    records::write_tombstones(turn, group);
     shard.consumer.remove(group);
     Ok(())
 }

@@ -4,9 +4,8 @@ use highwater_metadata::Image;
 use highwater_types::{Timestamp, TopicName};
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
-use super::admission::AdmittedMember;
+use super::admission::{AdmittedMember, HeartbeatError};
 use super::epoch::{self, Bump};
-use super::error::HeartbeatError;
 use super::group::ConsumerGroup;
 use super::member::{empty_subscription, pattern as pattern_of};
 use super::records::ConsumerMemberValue;

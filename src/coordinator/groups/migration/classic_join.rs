@@ -11,16 +11,16 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
-use super::downgrade;
+use super::conversion;
 use crate::groups::classic::{self, responses};
 use crate::groups::commands::text;
 use crate::groups::consumer::admission::AdmittedMember;
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::empty_subscription;
 use crate::groups::consumer::partitions::TopicIdPartition;
-use crate::groups::consumer::records::{ClassicMemberMetadata, ConsumerMemberValue};
+use crate::groups::consumer::records::{self, ClassicMemberMetadata, ConsumerMemberValue};
 use crate::groups::consumer::subscription::{self, MemberUpdate};
-use crate::groups::consumer::{fencing, reconciliation, replay, target_assignment, timers};
+use crate::groups::consumer::{fencing, reconciliation, target_assignment, timers};
 use crate::groups::{
     Call, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration, consumer_group,
 };
@@ -71,7 +71,7 @@ fn delete_empty_group(
     request: &JoinGroupRequest,
 ) {
     if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
-        replay::write(turn, group);
+        records::write_tombstones(turn, group);
         shard.consumer.remove(group);
     }
 }
@@ -176,7 +176,7 @@ fn admit(
 ) -> JoinGroupResponse {
     let id = joining.admitted_member.id();
     let becomes_classic =
-        downgrade::join_triggers_downgrade(shard, turn, group, &joining.admitted_member);
+        conversion::join_triggers_downgrade(shard, turn, group, &joining.admitted_member);
     if let AdmittedMember::Replaces { old, new } = &joining.admitted_member {
         fencing::replace(turn, group, old, new);
     }
@@ -198,7 +198,7 @@ fn admit(
     }
     let response = join_response(turn, group, id);
     if becomes_classic {
-        downgrade::downgrade(shard, turn, group, &[], !has_target);
+        conversion::downgrade(shard, turn, group, &[], !has_target);
     } else {
         timers::stop_join(turn, group, id);
         timers::start_session(turn, group, id, call.request.session_timeout_ms);

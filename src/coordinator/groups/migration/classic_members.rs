@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 
 use super::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
-use super::downgrade;
+use super::conversion;
 use crate::groups::classic::responses;
 use crate::groups::classic::sessions::{leave_response, leaving_members};
 use crate::groups::consumer::group::ConsumerGroup;
@@ -155,7 +155,7 @@ pub(crate) fn leave(
     });
     removed.sort_unstable();
     removed.dedup();
-    downgrade::remove_members(shard, turn, &id, &removed);
+    conversion::remove_members(shard, turn, &id, &removed);
     response
 }
 

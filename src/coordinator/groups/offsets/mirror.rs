@@ -12,10 +12,10 @@ use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicName};
 
+use super::commit;
 use super::committed::CommittedOffset;
 use super::delete::{self, tombstone};
 use super::records::OffsetCommitValue;
-use super::{commit, growth};
 use crate::GroupId;
 use crate::groups::{GroupKind, GroupRecord, GroupShard, GroupTurn, with_group};
 
@@ -136,7 +136,7 @@ fn copy(
     let sizes = changes.iter().map(|(copied, _)| {
         (copied.topic.as_str(), copied.partition.get(), Some(&*copied.metadata))
     });
-    growth::admit(turn, group.as_str(), sizes)?;
+    commit::admit(turn, group.as_str(), sizes)?;
     tombstones.into_iter().for_each(|record| turn.write(record));
     for (copied, stamp) in changes {
         write(shard, turn, group, copied, stamp);

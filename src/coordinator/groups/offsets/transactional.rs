@@ -17,11 +17,11 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::commit::exceeds_length;
+use super::commit::{self, exceeds_length};
+use super::delete;
 use super::producer_state::{self, ProducerStatus};
 use super::records::OffsetCommitValue;
 use super::verifications::{Enqueued, UnverifiedCommit, producer_of};
-use super::{delete, growth};
 use crate::GroupId;
 use crate::groups::{
     Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, MarkerError,
@@ -135,7 +135,7 @@ fn commit(
             .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| growth::admit(turn, &call.request.group_id, offsets));
+        .and_then(|()| commit::admit(turn, &call.request.group_id, offsets));
     if let Err(error) = allowed {
         return reject(turn, call, token, error);
     }

@@ -13,14 +13,12 @@ mod admission;
 mod assignor;
 mod commit;
 mod describe;
-mod endpoints;
 pub(crate) mod group;
 mod heartbeat;
 mod membership;
 pub mod messages;
 mod reconciliation;
 pub(crate) mod records;
-mod response;
 pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
@@ -46,7 +44,7 @@ use crate::request::commands;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use admission::HeartbeatError;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
-pub use response::EARLY_HEARTBEAT_MS;
+pub use heartbeat::EARLY_HEARTBEAT_MS;
 pub use topology::InvalidTopology;
 
 /// A command runs on the blocking pool if it, or its group, is this large. A routine heartbeat of
