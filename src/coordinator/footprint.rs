@@ -14,7 +14,6 @@ impl Footprint {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Creates an empty part.
     pub(super) fn part(&self) -> FootprintPart {
         FootprintPart { sum: self.clone(), bytes: 0 }
     }

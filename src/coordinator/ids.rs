@@ -18,7 +18,6 @@ macro_rules! name {
                 Self(text.into())
             }
 
-            /// The id as a string slice.
             pub fn as_str(&self) -> &str {
                 &self.0
             }

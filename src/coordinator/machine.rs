@@ -36,7 +36,6 @@ pub trait Machine: Debug + Send + Sized + 'static {
     /// Executes a command. It must respond to `token`, in this turn or a later one.
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: Self::Command, token: Token);
 
-    /// Handles an expired timer.
     fn expired(&mut self, turn: &mut Turn<'_, Self>, timer: Self::Timer);
 
     /// Receives the log's producer state, once, before [`Machine::loaded`]. The log rejects writes
@@ -60,7 +59,6 @@ pub trait Machine: Debug + Send + Sized + 'static {
     /// replay.
     fn apply(hard: &mut Self::Hard, entry: &Entry<Self::Record>);
 
-    /// Serializes a record.
     fn encode(record: &Self::Record) -> KeyValue;
 
     /// Deserializes a record. Returns `None` for an unknown record type, which is skipped.
@@ -195,7 +193,6 @@ pub enum Write<R> {
 /// One atomic step of a state machine, through which it reads state and produces all its output.
 pub struct Turn<'a, M: Machine> {
     pub now: Now,
-    /// The current metadata image.
     pub image: &'a Image,
     ids: &'a dyn Fn() -> Uuid,
     limits: &'a dyn Fn() -> SizeLimits,
@@ -225,7 +222,6 @@ impl<M: Machine> Default for Effects<M> {
 /// The parts of a shard from which a [`Turn`] is built.
 pub struct TurnParts<'a, M: Machine> {
     pub now: Now,
-    /// The current metadata image.
     pub image: &'a Image,
     /// Generates random ids.
     pub ids: &'a dyn Fn() -> Uuid,
@@ -310,7 +306,6 @@ impl<'a, M: Machine> Turn<'a, M> {
         }
     }
 
-    /// Writes a transaction marker.
     pub fn write_marker(&mut self, marker: TransactionMarker) {
         let ended = Entry::Ended { producer: marker.producer.id, outcome: marker.outcome };
         M::apply(self.hard, &ended);
@@ -333,17 +328,14 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.timers.set(timer, self.now.monotonic.saturating_add(delay));
     }
 
-    /// True if the timer is set.
     pub fn has_timer(&self, timer: &M::Timer) -> bool {
         self.timers.is_set(timer)
     }
 
-    /// Cancels a timer if it is set.
     pub fn cancel_timer(&mut self, timer: &M::Timer) {
         self.timers.cancel(timer);
     }
 
-    /// Generates a random UUID.
     pub fn new_id(&self) -> Uuid {
         (self.ids)()
     }

@@ -21,7 +21,6 @@ pub enum Target {
     FirstSince(Option<Offset>),
 }
 
-/// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
     pub topic: String,
@@ -29,7 +28,6 @@ pub struct PartitionOffsets {
     pub log_start_offset: Offset,
     /// The high watermark.
     pub end_offset: Offset,
-    /// The group's committed offset.
     pub committed: Option<Offset>,
 }
 

@@ -13,7 +13,6 @@ use super::machine::{
     Effects, Entry, LogProducer, Machine, Now, Timers, Token, Turn, TurnParts, Write,
 };
 
-/// The log of a test shard.
 pub(super) trait Log<M: Machine> {
     /// Appends a write. Panics if a real partition would reject it.
     fn append(&mut self, write: &Write<M::Record>);
@@ -21,7 +20,6 @@ pub(super) trait Log<M: Machine> {
     /// Replays every entry.
     fn read(&self, each: impl FnMut(&Entry<M::Record>));
 
-    /// The log's producer state.
     fn producers(&self) -> Vec<LogProducer>;
 }
 
@@ -142,7 +140,6 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Effect>> TestShard<M, L, E> {
         self.next_id.set(id);
     }
 
-    /// The next sequential id.
     pub(super) fn new_uuid(&self) -> Uuid {
         next_uuid(&self.next_id)
     }

@@ -35,7 +35,6 @@ struct Scheduled<K> {
 }
 
 impl<K: Clone + Eq + Hash> Timers<K> {
-    /// Creates an empty set.
     pub fn new() -> Self {
         Self { deadlines: HashMap::new(), heap: BinaryHeap::new(), next_sequence: 0 }
     }
@@ -48,7 +47,6 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         }
     }
 
-    /// Cancels a timer if it is set.
     pub fn cancel(&mut self, timer: &K) {
         self.deadlines.remove(timer);
     }

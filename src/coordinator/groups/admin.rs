@@ -52,7 +52,6 @@ pub(super) fn not_classic(version: i16, group: &GroupId, reason: &str) -> Descri
         .with_error_message(Some(message(group, reason)))
 }
 
-/// ConsumerGroupDescribe.
 pub(super) fn describe_consumer(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,

@@ -26,7 +26,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::migration::consumer_protocol::read_assignment;
+use super::classic::consumer_protocol::read_assignment;
 use super::streams::messages::DescribedGroup as DescribedStreamsGroup;
 use super::{Call, Client, GroupCommand, requests};
 use crate::Request;
@@ -67,7 +67,6 @@ pub struct DescribedMember {
     pub assignment: Vec<(String, Vec<i32>)>,
 }
 
-/// Offsets of one topic.
 pub type TopicOffsets = (String, Vec<(PartitionIndex, Offset)>);
 
 /// Fails with `GroupIdNotFound` for a group of another type.

@@ -15,7 +15,6 @@ use crate::GroupId;
 /// The type of the group that has a given id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GroupKind {
-    /// A group of the classic protocol.
     Classic,
     /// A group of the consumer protocol (KIP-848).
     Consumer,

@@ -99,10 +99,8 @@ pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 /// An upper bound on the memory that unpacking one group and its offsets adds.
 pub const UNPACKED_GROUP_BYTES_MAX: usize = offsets::committed::PACKED_GROUP_BYTES_MAX;
 
-/// The size of an entry in the map of groups.
 const ENTRY_BYTES: usize = 48;
 
-/// A turn on a shard of the group coordinator.
 pub type GroupTurn<'a> = Turn<'a, GroupShard>;
 
 /// The soft state and settings of a shard of the group coordinator.
@@ -114,7 +112,6 @@ pub struct GroupShard {
     /// The live state of classic groups, including rebalances in progress. There is an entry for
     /// each [`HardGroup::Classic`] and for each group that has not completed its first rebalance.
     pub classic: HashMap<GroupId, ClassicGroup>,
-    /// The soft state of consumer groups.
     pub consumer: HashMap<GroupId, ConsumerSoftState>,
     /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
@@ -133,7 +130,6 @@ pub struct GroupShard {
 }
 
 impl GroupShard {
-    /// Creates the soft state of an empty shard.
     pub fn new(
         settings: Arc<GroupSettings>,
         metrics: Arc<Metrics>,
@@ -187,7 +183,6 @@ pub enum HardGroup {
 }
 
 commands! {
-    /// A command to a shard of the group coordinator.
     #[derive(Debug)]
     enum GroupCommand -> GroupReply {
         Join(Call<JoinGroupRequest>) -> JoinGroupResponse,
@@ -212,7 +207,6 @@ commands! {
         FetchOffsets {
             /// The API version of the request.
             version: i16,
-            /// The group and the partitions to fetch.
             group: OffsetFetchRequestGroup,
             /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
             require_stable: bool,

@@ -32,7 +32,6 @@ const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 /// The partitions of a member.
 pub type Assignment = BTreeSet<(TopicId, PartitionIndex)>;
 
-/// The sender of a command.
 #[derive(Clone, Debug)]
 pub struct Sender<'a> {
     pub group: &'a str,
@@ -88,7 +87,6 @@ pub struct Refusal {
 }
 
 impl Sender<'_> {
-    /// The epoch with which a member joins.
     pub const JOIN_EPOCH: i32 = 0;
     /// The epoch with which a member leaves, and a consumer that is no member commits.
     pub const NO_EPOCH: i32 = -1;

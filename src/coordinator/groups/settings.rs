@@ -15,7 +15,6 @@ pub const PROTECT_POSITIONS: &str = "highwater.group.protect.positions";
 
 /// Broker-level settings. Per-group overrides (resource type GROUP) come from the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as the settings")]
 pub struct GroupSettings {
     /// Selects the per-broker dynamic config in the metadata image.
     pub node_id: BrokerId,
@@ -49,7 +48,6 @@ pub struct GroupSettings {
 /// `group.consumer.migration.policy`: the directions in which a non-empty group may change its
 /// protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "named as in Kafka's ConsumerGroupMigrationPolicy")]
 pub enum Migration {
     Disabled,
     Upgrade,

@@ -2,7 +2,6 @@
 
 use crate::{GroupId, MemberId};
 
-/// Identifies a timer of the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupTimer {
     Classic(GroupId, ClassicTimer),
@@ -23,7 +22,6 @@ pub enum GroupTimer {
     ProducerExpiry,
 }
 
-/// Identifies a timer of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ClassicTimer {
     /// The session timeout of a member.
@@ -36,7 +34,6 @@ pub enum ClassicTimer {
     Sync,
 }
 
-/// Identifies a timer of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ConsumerTimer {
     /// The session timeout of a member.

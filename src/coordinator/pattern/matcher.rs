@@ -28,7 +28,6 @@ pub(crate) struct WorkBudget {
     steps: usize,
 }
 
-/// The work budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("matching it against all names takes more than {STEPS_PER_PATTERN} steps")]
 pub struct WorkBudgetExceeded;

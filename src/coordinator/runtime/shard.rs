@@ -191,7 +191,6 @@ impl<M: Machine> Shard<M> {
         self.signal(|mailbox| mailbox.events.evict = true);
     }
 
-    /// Requests a load.
     pub(super) fn load(self: &Arc<Self>) {
         self.signal(|mailbox| mailbox.events.load = true);
     }

@@ -80,7 +80,6 @@ pub(super) fn verify(
     request.partitions.iter().map(result_of).collect()
 }
 
-/// The error for an unknown transactional id.
 fn unknown_id_error(id: &TransactionalId) -> TransactionError {
     match id.as_str() {
         "" => TransactionError::InvalidRequest,

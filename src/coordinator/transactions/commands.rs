@@ -14,7 +14,6 @@ use crate::pattern::Pattern;
 use crate::request::commands;
 
 commands! {
-    /// A command to a shard of the transaction coordinator.
     #[derive(Clone, Debug)]
     enum TransactionCommand -> TransactionReply {
         InitProducer(crate::transactions::InitProducer)
@@ -147,31 +146,24 @@ pub struct WriteMarkers {
 /// Each variant maps to one Kafka error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// INVALID_REQUEST.
     #[error("the request is invalid")]
     InvalidRequest,
-    /// INVALID_TRANSACTION_TIMEOUT.
     #[error("the transaction timeout must be positive and at most transaction.max.timeout.ms")]
     InvalidTimeout,
-    /// INVALID_PRODUCER_ID_MAPPING.
     #[error("the producer id is not assigned to this transactional id")]
     InvalidProducerIdMapping,
     /// PRODUCER_FENCED; INVALID_PRODUCER_EPOCH for the older versions of each API.
     #[error("the producer was fenced by a newer one with the same transactional id")]
     ProducerFenced,
-    /// CONCURRENT_TRANSACTIONS.
     #[error("the previous transaction has not completed yet")]
     ConcurrentTransactions,
-    /// INVALID_TXN_STATE.
     #[error("the operation is invalid in the transaction's current state")]
     InvalidState,
     /// TRANSACTION_ABORTABLE (KIP-890); INVALID_TXN_STATE for API versions that predate it.
     #[error("the partition is not part of the transaction, which can only be aborted")]
     Abortable,
-    /// TRANSACTIONAL_ID_NOT_FOUND.
     #[error("transactional id not found")]
     NotFound,
-    /// COORDINATOR_NOT_AVAILABLE.
     #[error("the transaction coordinator is not available")]
     NotAvailable,
 }

@@ -99,7 +99,6 @@ impl TransactionsHard {
         self.doubtful_bytes = ids + self.doubtful.capacity() * size_of::<TransactionalId>();
     }
 
-    /// Applies a log entry.
     pub(super) fn apply(&mut self, entry: &Entry<TransactionRecord>) {
         // Neither Kafka nor this broker writes to this topic transactionally.
         let Entry::Record(TransactionRecord { id, value }) = entry else { return };

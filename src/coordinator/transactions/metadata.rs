@@ -33,7 +33,6 @@ pub struct Transaction {
     /// The previous epoch if the same producer bumped it, so that it can retry; otherwise
     /// [`ProducerEpoch::NONE`]. Not persisted, but derived on load where the state implies it.
     pub last_epoch: ProducerEpoch,
-    /// The transaction timeout.
     pub timeout_ms: i32,
     pub state: TransactionState,
     /// The sorted partitions of the transaction, each of which gets a marker.
@@ -261,7 +260,6 @@ fn with_epoch_zero(id: ProducerId) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(0) }
 }
 
-/// The state of a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionState {
     /// The producer is initialized and has not started a transaction.

@@ -58,13 +58,11 @@ pub use metadata::{Transaction, TransactionState};
 pub use outcome::{OutcomeQuery, OutcomeSearch, RecordedOutcome};
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
 
-/// A turn on a shard of the transaction coordinator.
 pub type TransactionTurn<'a> = Turn<'a, TransactionShard>;
 
 /// The most partitions that a request may add without counting as growth; see [`Machine::grows`].
 const GROWTH_PARTITIONS_MAX: usize = 64;
 
-/// Allocates producer ids.
 pub trait ProducerIdSource: Debug + Send + Sync + 'static {
     /// Returns an unused id, or `None` after requesting a new block if none is available. Never
     /// blocks.
@@ -88,7 +86,6 @@ pub struct TransactionShard {
     topic_ids: TopicIds,
 }
 
-/// Identifies a timer of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionTimer {
     /// The timeout of an ongoing transaction.
@@ -100,7 +97,6 @@ pub enum TransactionTimer {
 }
 
 impl TransactionShard {
-    /// Creates the soft state of an empty shard.
     pub fn new(
         settings: Arc<TransactionSettings>,
         producer_ids: Arc<dyn ProducerIdSource>,
@@ -310,7 +306,6 @@ impl Machine for TransactionShard {
 
 /// Broker-level settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as the settings")]
 pub struct TransactionSettings {
     pub transaction_max_timeout_ms: i32,
     pub transactional_id_expiration_ms: i64,

@@ -65,7 +65,6 @@ wire_structs! {
     }
 }
 
-/// Serializes a record.
 pub fn encode(record: &TransactionRecord) -> KeyValue {
     let mut key = StructWriter::inflexible();
     key.i16(TRANSACTION);

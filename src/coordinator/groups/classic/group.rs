@@ -12,13 +12,12 @@ use bytes::Bytes;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{Timestamp, TopicName};
 
+use super::consumer_protocol;
 use super::footprint::{GROUP_BYTES, member_bytes, pending_bytes, protocols_bytes};
 use super::member::{Awaiting, Member, PendingMembers, Protocols};
-use super::subscription;
 use crate::footprint::FootprintPart;
 use crate::{Footprint, GroupId, InstanceId, MemberId, java};
 
-/// The `protocol.type` of consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// The soft state of a classic group.
@@ -86,7 +85,6 @@ impl State {
 }
 
 impl ClassicGroup {
-    /// Creates an empty group.
     pub(crate) fn new(id: GroupId, now: Timestamp, footprint: &Footprint) -> Self {
         let mut footprint = footprint.part();
         footprint.add(GROUP_BYTES + id.as_str().len());
@@ -386,7 +384,8 @@ impl ClassicGroup {
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            subscription::read_topics(&self.subscription_of(member), &mut topics).ok()?;
+            let names = consumer_protocol::read_topics(&self.subscription_of(member)).ok()?;
+            topics.extend(names.into_iter().map(String::into_boxed_str));
         }
         Some(topics)
     }

@@ -30,7 +30,6 @@ pub struct Member {
     pub(crate) awaiting: Awaiting,
 }
 
-/// The response that a member is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaiting {
     No,
@@ -120,7 +119,6 @@ fn copy_protocol(protocol: &JoinGroupRequestProtocol) -> (Arc<str>, Bytes) {
 /// The most pending members per group. Each uses about 300 bytes including its timer.
 pub(crate) const PENDING_MAX: usize = 10_000;
 
-/// The pending members of a group.
 #[derive(Debug, Default)]
 pub(crate) struct PendingMembers {
     sequences: HashMap<MemberId, u64>,

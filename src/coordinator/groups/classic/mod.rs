@@ -30,6 +30,7 @@
 //!   succeeds a removed leader, and the protocol with the lowest name wins a tied vote.
 //! - A protocol that a member lists twice counts once.
 
+pub(super) mod consumer_protocol;
 mod context;
 pub(crate) mod footprint;
 pub(crate) mod group;
@@ -40,7 +41,6 @@ mod rebalance;
 pub(crate) mod records;
 pub(super) mod responses;
 pub(super) mod sessions;
-mod subscription;
 #[cfg(test)]
 mod tests;
 

@@ -20,12 +20,13 @@ use crate::{GroupId, InstanceId, MemberId};
 /// The validated sender of a heartbeat or join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AdmittedMember {
-    /// An existing member.
     Existing(MemberId),
-    /// A new member.
     New(MemberId),
     /// A static member that rejoins, under a new member id or its previous one.
-    Replaces { old: MemberId, new: MemberId },
+    Replaces {
+        old: MemberId,
+        new: MemberId,
+    },
 }
 
 impl AdmittedMember {
@@ -282,7 +283,6 @@ fn is_blank(name: &str) -> bool {
 /// Kafka's where Kafka's clients or tests compare it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeartbeatError {
-    /// A required field is missing, or a field has an invalid value.
     #[error("{0}")]
     InvalidRequest(&'static str),
     /// The requested server-side assignor is not configured.
@@ -304,10 +304,8 @@ pub(crate) enum HeartbeatError {
     /// The group has reached `group.consumer.max.size`.
     #[error("The consumer group has reached its maximum capacity of {0} members.")]
     GroupFull(usize),
-    /// The member id is not in the group.
     #[error("Member {member} is not a member of group {group}.")]
     UnknownMember { group: GroupId, member: String },
-    /// The instance id is not in the group.
     #[error("Instance id {0} is unknown.")]
     UnknownInstance(InstanceId),
     /// The instance id now belongs to another member id.

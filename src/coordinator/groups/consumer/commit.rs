@@ -10,6 +10,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::member::Member;
 use super::partitions::TopicIdPartition;
+use crate::groups::commands::{committed, committed_in_transaction};
 use crate::groups::{Call, GroupTurn, GroupsHard, consumer_group};
 
 /// The first OffsetCommit version that supports member epochs and `STALE_MEMBER_EPOCH`.
@@ -31,23 +32,7 @@ pub(crate) fn check_commit(
     if !member.is_classic() && call.version < MEMBER_EPOCHS_SINCE {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    match epoch.cmp(&member.current.epoch) {
-        Ordering::Equal => Ok(()),
-        Ordering::Less
-            if committed(request).all(|(topic, partition)| {
-                has_owned_since(turn.image, member, topic, partition, epoch)
-            }) =>
-        {
-            Ok(())
-        }
-        Ordering::Less | Ordering::Greater => Err(stale_epoch_error(member)),
-    }
-}
-
-fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)> {
-    request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    })
+    check_epoch(turn.image, member, epoch, committed(request))
 }
 
 /// Like [`check_commit`], for a transactional commit. A request that names no member is accepted.
@@ -63,20 +48,23 @@ pub(crate) fn check_commit_in_transaction(
         return Ok(());
     }
     let member = group.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
-    let mut partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    });
-    match epoch.cmp(&member.current.epoch) {
-        Ordering::Equal => Ok(()),
-        Ordering::Less
-            if partitions.all(|(topic, partition)| {
-                has_owned_since(turn.image, member, topic, partition, epoch)
-            }) =>
-        {
-            Ok(())
+    check_epoch(turn.image, member, epoch, committed_in_transaction(request))
+}
+
+fn check_epoch<'a>(
+    image: &Image,
+    member: &Member,
+    epoch: i32,
+    mut partitions: impl Iterator<Item = (&'a str, i32)>,
+) -> Result<(), ErrorCode> {
+    let is_valid = match epoch.cmp(&member.current.epoch) {
+        Ordering::Equal => true,
+        Ordering::Less => {
+            partitions.all(|(topic, index)| has_owned_since(image, member, topic, index, epoch))
         }
-        Ordering::Less | Ordering::Greater => Err(stale_epoch_error(member)),
-    }
+        Ordering::Greater => false,
+    };
+    if is_valid { Ok(()) } else { Err(stale_epoch_error(member)) }
 }
 
 /// True if the partition was assigned to the member in `epoch` or earlier.

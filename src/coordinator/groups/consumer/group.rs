@@ -62,7 +62,6 @@ pub(crate) struct Subscribers {
     pub(crate) by_pattern: usize,
 }
 
-/// The soft state of a consumer group.
 #[derive(Debug)]
 pub struct ConsumerSoftState {
     /// True if subscribed topics may have changed, so the next heartbeat must recompute the

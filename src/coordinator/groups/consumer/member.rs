@@ -6,7 +6,6 @@ use super::partitions::{self, AssignedPartitions, TopicIdPartition};
 use super::records::{ConsumerMemberValue, CurrentAssignmentValue};
 use crate::{InstanceId, MemberId};
 
-/// The member epoch of a join request.
 pub(crate) const JOIN_EPOCH: i32 = 0;
 /// The member epoch of a leave request, and of a member that is about to be removed.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
@@ -178,5 +177,4 @@ pub(crate) fn empty_subscription() -> ConsumerMemberValue {
     }
 }
 
-/// A member together with its id.
 pub(crate) type MemberWithId<'a> = (&'a MemberId, &'a Member);

@@ -44,7 +44,6 @@ wire_structs! {
         0 => classic: Option<ClassicMemberMetadata> as TaggedNullable = Some(Default::default()),
     }
 
-    /// The metadata of a classic member in a consumer group.
     struct ClassicMemberMetadata {
         session_timeout_ms: i32,
         /// Name and subscription of each protocol, in the member's order of preference.

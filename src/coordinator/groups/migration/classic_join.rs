@@ -10,8 +10,8 @@ use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use super::conversion;
+use crate::groups::classic::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use crate::groups::classic::{self, responses};
 use crate::groups::commands::text;
 use crate::groups::consumer::admission::AdmittedMember;
@@ -31,14 +31,12 @@ use crate::{GroupId, InstanceId, MemberId};
 /// (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 
-/// A rejected join.
 struct JoinError {
     /// The member id to return in the response.
     member: String,
     error: ErrorCode,
 }
 
-/// A join that has passed validation.
 struct ValidatedJoin {
     admitted_member: AdmittedMember,
     subscription: Subscription,

@@ -6,8 +6,8 @@ use kafka_protocol::messages::{
     HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
 use super::conversion;
+use crate::groups::classic::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
 use crate::groups::classic::responses;
 use crate::groups::classic::sessions::{leave_response, leaving_members};
 use crate::groups::consumer::group::ConsumerGroup;

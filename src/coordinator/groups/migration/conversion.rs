@@ -4,7 +4,8 @@
 use highwater_metadata::Image;
 use highwater_types::Timestamp;
 
-use super::consumer_protocol::{self, Malformed, member_assignment};
+use crate::groups::classic;
+use crate::groups::classic::consumer_protocol::{self, Malformed, member_assignment};
 use crate::groups::classic::group::ClassicGroup;
 use crate::groups::classic::member::{Member as ClassicMember, Protocols};
 use crate::groups::consumer::admission::{AdmittedMember, Caller, HeartbeatError};
@@ -18,9 +19,7 @@ use crate::groups::consumer::records::{
     TargetMemberValue,
 };
 use crate::groups::consumer::{fencing, metadata_hash, subscription, timers};
-use crate::groups::{
-    Client, GroupRecord, GroupShard, GroupTurn, HardGroup, classic, consumer_group,
-};
+use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn, HardGroup, consumer_group};
 use crate::{GroupId, MemberId};
 
 /// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it

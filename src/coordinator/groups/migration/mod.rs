@@ -11,7 +11,6 @@
 
 mod classic_join;
 mod classic_members;
-pub(super) mod consumer_protocol;
 mod conversion;
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

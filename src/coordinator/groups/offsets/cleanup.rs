@@ -46,7 +46,6 @@ impl Deletions {
     }
 }
 
-/// The state of offset expiration.
 #[derive(Debug, Default)]
 pub struct Expiry {
     pub(crate) round: ExpiryRound,

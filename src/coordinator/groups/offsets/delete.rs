@@ -131,7 +131,6 @@ pub(super) fn drop_deleted_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'
     start_topic_deletion(shard, turn, deleted);
 }
 
-/// The tombstone of a committed offset.
 pub(super) fn tombstone(
     group: &GroupId,
     topic: &TopicName,

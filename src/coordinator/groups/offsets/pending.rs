@@ -131,12 +131,10 @@ impl PendingOffsets {
         offsets.into_iter().flatten().map(|offset| offset.value.topic_id)
     }
 
-    /// The groups with pending offsets.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &GroupId> {
         self.groups.keys()
     }
 
-    /// True if the group has pending offsets.
     pub(crate) fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }

@@ -20,7 +20,6 @@ use highwater_types::{
 use crate::groups::{GroupShard, GroupTimer, GroupTurn, MarkerError};
 use crate::machine::LogProducer;
 
-/// The highest producer epoch.
 const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
 /// The size of a producer and its map entry.
@@ -30,7 +29,6 @@ const PRODUCER_BYTES: usize = 48;
 /// transactional ids cannot fill the group coordinator's memory.
 const NEW_PRODUCERS_PER_SWEEP: usize = 2_048;
 
-/// The producer state of a shard.
 #[derive(Debug, Default)]
 pub struct ShardProducerState {
     by_id: HashMap<ProducerId, ProducerEntry>,

@@ -31,14 +31,12 @@ const IMPLICIT_ADD_SINCE: i16 = 5;
 /// `COORDINATOR_NOT_AVAILABLE`, which clients retry.
 pub(crate) const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The result of queueing an unverified commit.
 #[derive(Debug)]
 pub(crate) enum Enqueued {
     /// The commit is queued, and the caller must emit this verification request.
     NeedsRequest(VerifyTransaction),
     /// The commit is queued for a verification that is already in flight.
     AlreadyInFlight,
-    /// The queue is full.
     Full(Box<UnverifiedCommit>),
 }
 
@@ -58,7 +56,6 @@ struct Verification {
 }
 
 impl Verifications {
-    /// The memory used by waiting commits.
     pub fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
@@ -152,7 +149,6 @@ impl UnverifiedCommit {
     }
 }
 
-/// The producer id and epoch of a commit.
 pub(crate) fn producer_of(request: &TxnOffsetCommitRequest) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch {
         id: ProducerId::new(request.producer_id.0),

@@ -15,7 +15,6 @@ use crate::groups::{Call, Client, GroupReply};
 use crate::request::commands;
 
 commands! {
-    /// A command for one share group.
     #[derive(Debug)]
     enum ShareGroupCommand -> ShareGroupReply {
         Heartbeat(Call<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
@@ -191,7 +190,6 @@ impl ShareGroupCommand {
         }
     }
 
-    /// The topics that the command subscribes to.
     pub fn subscribed_topics(&self) -> impl Iterator<Item = &str> {
         let names = match self {
             Self::Heartbeat(call) => call.request.subscribed_topic_names.as_deref(),

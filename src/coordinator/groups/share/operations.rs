@@ -32,7 +32,6 @@ const QUEUED_MAX: usize = 64;
 /// The delay before a failed operation is repeated.
 const RETRY_BACKOFF_MS: i64 = 2_000;
 
-/// The operations of one group.
 #[derive(Debug, Default)]
 pub(super) struct OperationQueue {
     running: Option<Running>,
@@ -67,7 +66,10 @@ type Changes = Vec<(TopicIdPartition, StateChange)>;
 
 impl OperationQueue {
     pub(super) fn is_idle(&self) -> bool {
-        // Requests are queued only behind a running operation.
+        assert!(
+            self.running.is_some() || self.queued.is_empty(),
+            "requests wait only behind a running operation"
+        );
         self.running.is_none()
     }
 }
@@ -168,6 +170,7 @@ fn start(
     changes: Changes,
     purpose: Purpose,
 ) {
+    assert!(queue.running.is_none(), "a group runs one operation at a time");
     let operation = turn.new_id();
     let state_epoch =
         turn.hard().share.get(id.as_str()).map_or(FIRST_EPOCH, |group| group.metadata).epoch;

@@ -13,7 +13,6 @@ use crate::groups::record_codec::{
 use crate::machine::KeyValue;
 use crate::{GroupId, MemberId};
 
-/// One record of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupRecord {
     pub(crate) group: GroupId,

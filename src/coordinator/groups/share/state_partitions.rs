@@ -145,7 +145,6 @@ fn name_bytes(name: &TopicName) -> usize {
     TOPIC_BYTES + name.as_str().len()
 }
 
-/// All partitions of a topic.
 pub(super) fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicIdPartition> {
     (0..).zip(&topic.partitions).map(|(index, _)| TopicIdPartition::new(topic.id, index))
 }

@@ -23,7 +23,6 @@ pub(super) type Request = Rc<dyn Fn() -> GroupCommand>;
 pub(super) trait Client {
     /// The next request to send, if any.
     fn next(&mut self, now_ms: u64) -> Option<Request>;
-    /// Handles the response.
     fn on_response(&mut self, now_ms: u64, reply: GroupReply);
     /// Handles a request timeout.
     fn on_timeout(&mut self);

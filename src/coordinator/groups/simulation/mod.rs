@@ -34,7 +34,6 @@ const MEMBERS: usize = 5;
 /// The simulated time with faults, and the time after that in which the group must converge.
 const FAULTS_MS: u64 = 300_000;
 const SETTLING_MS: u64 = 180_000;
-/// The clients' request timeout.
 const REQUEST_TIMEOUT_MS: u64 = 30_000;
 
 /// The protocols that the clients use.
@@ -102,7 +101,6 @@ enum Event {
     Arrives(Exchange, Request),
     /// A response reaches the client.
     Response(Exchange, GroupReply),
-    /// A request times out.
     Timeout(Exchange),
     /// A client crashes and restarts.
     Crash(usize),

@@ -96,7 +96,6 @@ enum Event {
     Arrives(Sender, Box<dyn Fn() -> GroupCommand>),
     /// A response reaches a producer.
     Response(usize, u64, Vec<i16>),
-    /// A request times out.
     Timeout(usize, u64),
     /// The transaction coordinator sends a marker, unless it was already acknowledged.
     SendMarker(TransactionMarker),

@@ -218,7 +218,6 @@ impl Oracle {
         assert!(self.pending.is_empty(), "transactions hang: {:?}", self.pending);
     }
 
-    /// Compacts the log.
     pub(super) fn compact(&mut self, shard: &mut TestGroups) {
         shard.log.compact();
         self.seen = shard.log.len();

@@ -6,6 +6,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::group::{Member, StreamsGroup};
+use crate::groups::commands::{committed, committed_in_transaction};
 use crate::groups::{Call, GroupsHard};
 
 /// The first OffsetCommit version that supports member epochs.
@@ -24,9 +25,7 @@ pub(crate) fn check_commit(
     if *version < MEMBER_EPOCHS_SINCE {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    });
+    let partitions = committed(request);
     may_commit(group, member, epoch, partitions).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
 }
 
@@ -42,9 +41,7 @@ pub(crate) fn check_commit_in_transaction(
         return Ok(());
     }
     let member = group.members.get(request.member_id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
-    let partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    });
+    let partitions = committed_in_transaction(request);
     may_commit(group, member, epoch, partitions).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
 }
 

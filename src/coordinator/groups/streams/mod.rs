@@ -257,6 +257,8 @@ pub(super) fn grows(hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool 
 
 /// Deletes a group that has no members, but not its offsets.
 pub(super) fn delete(turn: &mut GroupTurn<'_>, id: &GroupId) {
+    let group = turn.hard().streams.get(id.as_str());
+    assert!(group.is_none_or(|group| group.members.is_empty()), "{id:?} still has members");
     write(turn, id, StreamsEntry::TargetEpoch(None));
     write(turn, id, StreamsEntry::Epoch(None));
     write(turn, id, StreamsEntry::Topology(None));

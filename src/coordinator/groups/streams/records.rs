@@ -9,7 +9,6 @@ use crate::groups::record_codec::{DecodeError, RecordValue, decode_value, encode
 use crate::machine::KeyValue;
 use crate::{GroupId, MemberId};
 
-/// One record of a streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupRecord {
     pub(crate) group: GroupId,

@@ -108,7 +108,6 @@ impl Broker {
         self.shard.hard.iter().all(|(_, known)| is_idle(known.state))
     }
 
-    /// Handles a request.
     pub(super) fn arrives(&mut self, exchange: Exchange, request: Request, oracle: &Oracle) {
         match request {
             Request::Coordinator(command) => {

@@ -36,7 +36,6 @@ const TIMEOUT_MS: i32 = 10_000;
 /// The simulated time with faults, and the time after that in which every transaction must end.
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 60_000;
-/// The producers' request timeout.
 const REQUEST_TIMEOUT_MS: u64 = 3_000;
 
 /// The transaction versions that the producers use.

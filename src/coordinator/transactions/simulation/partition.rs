@@ -15,14 +15,12 @@ pub(super) struct Write {
     pub(super) transaction: u64,
 }
 
-/// An entry of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Data(Write),
     Marker(ProducerIdAndEpoch, TransactionResult),
 }
 
-/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AppendResult {
     Appended,

@@ -18,10 +18,8 @@ pub(super) struct Incarnation {
     pub(super) number: u64,
 }
 
-/// A request of a producer.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
-    /// A request to the transaction coordinator.
     Coordinator(TransactionCommand),
     /// InitProducerId for two-phase commit, which keeps an ongoing transaction.
     Keep(InitProducer),
@@ -38,7 +36,6 @@ pub(super) struct Writing {
     pub(super) write: Write,
 }
 
-/// A response to a producer.
 #[derive(Debug)]
 pub(super) enum Response {
     Coordinator(TransactionReply),
@@ -54,7 +51,6 @@ pub(super) enum WriteError {
     Rejected(TransactionError),
 }
 
-/// The state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Must send InitProducerId.

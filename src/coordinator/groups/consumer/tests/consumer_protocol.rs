@@ -1,6 +1,6 @@
 //! The embedded consumer protocol, against bytes written by Kafka 4.4's `ConsumerProtocol`.
 
-use crate::groups::migration::consumer_protocol::{
+use crate::groups::classic::consumer_protocol::{
     Malformed, Subscription, read_assignment, read_subscription, write_assignment,
 };
 

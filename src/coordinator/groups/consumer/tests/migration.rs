@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 
 use super::*;
 use crate::groups::Migration;
-use crate::groups::migration::consumer_protocol::{
+use crate::groups::classic::consumer_protocol::{
     NamedPartitions, read_assignment, write_assignment,
 };
 use crate::groups::test_groups::error_of;

@@ -19,7 +19,6 @@ pub(super) struct PartitionCounts<'a> {
     derived: HashMap<&'a str, i32>,
 }
 
-/// The repartition topics of a topology.
 struct RepartitionTopics<'a> {
     /// Whether the application has fixed each topic's partition count.
     is_fixed: HashMap<&'a str, bool>,

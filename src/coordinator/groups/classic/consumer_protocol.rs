@@ -19,8 +19,7 @@ use highwater_metadata::Image;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::ClassicMemberMetadata;
 
-/// The `protocol.type` of consumers.
-pub(super) const PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 
 /// The newest supported version.
 const NEWEST: i16 = 3;
@@ -58,6 +57,15 @@ pub(crate) fn read_subscription(mut bytes: &[u8]) -> Result<Subscription, Malfor
     Ok(Subscription { topics, owned, rack })
 }
 
+/// Reads the topics of a subscription. Later versions only append fields, so every version is
+/// parsed as version 0, as in Kafka.
+pub(crate) fn read_topics(mut bytes: &[u8]) -> Result<Vec<String>, Malformed> {
+    bytes.try_get_i16().map_err(|_| Malformed)?;
+    let topics = read_list(&mut bytes, read_text)?;
+    read_user_data(&mut bytes)?;
+    Ok(topics)
+}
+
 pub(crate) fn read_assignment(mut bytes: &[u8]) -> Result<Assignment, Malformed> {
     read_version(&mut bytes)?;
     let partitions = read_list(&mut bytes, read_topic)?;
@@ -66,7 +74,7 @@ pub(crate) fn read_assignment(mut bytes: &[u8]) -> Result<Assignment, Malformed>
 }
 
 /// Serializes partitions as a classic consumer assignment.
-pub(super) fn member_assignment(
+pub(crate) fn member_assignment(
     image: &Image,
     classic: &ClassicMemberMetadata,
     partitions: &[TopicIdPartition],
@@ -141,4 +149,42 @@ fn read_user_data(bytes: &mut &[u8]) -> Result<usize, Malformed> {
 /// An assignment holds only existing partitions, so its counts are far below 2^31.
 fn count(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A subscription to the topic `offsets` from Kafka's Java consumer (version 3, with owned
+    /// partitions, generation and rack).
+    const JAVA: &[u8] = b"\x00\x03\x00\x00\x00\x01\x00\x07offsets\xff\xff\xff\xff\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff";
+
+    fn topics(bytes: &[u8]) -> Result<Vec<String>, Malformed> {
+        read_topics(bytes)
+    }
+
+    #[test]
+    fn topics_are_parsed_from_any_subscription_version() {
+        assert_eq!(topics(JAVA), Ok(vec!["offsets".to_owned()]));
+        assert_eq!(topics(b"\x7f\xff\x00\x00\x00\x00\x00\x00\x00\x00future"), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn truncated_input_and_invalid_lengths_are_malformed() {
+        let version_0 = &JAVA[..19];
+        assert!(topics(version_0).is_ok());
+        for end in 0..version_0.len() {
+            assert_eq!(topics(&version_0[..end]), Err(Malformed), "truncated at {end}");
+        }
+        for bytes in [
+            &b"\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff"[..],
+            b"\x00\x00\x7f\xff\xff\xff\x00\x01a",
+            b"\x00\x00\x00\x00\x00\x01\xff\xff\xff\xff\xff\xff",
+            b"\x00\x00\x00\x00\x00\x01\x00\x01\xff\xff\xff\xff\xff",
+            b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05abcd",
+            b"{\"not\":\"a consumer\"}",
+        ] {
+            assert_eq!(topics(bytes), Err(Malformed), "{bytes:?}");
+        }
+    }
 }
