@@ -4,7 +4,7 @@ use bytes::Bytes;
 use highwater_cli::CommandError;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{
-    Acks, Client, CommittedOffset, Connect, Coordinated, NewTopic, ProduceTo, REQUEST_TIMEOUT,
+    Acks, Cluster, ClusterOptions, CommittedOffset, NewTopic, ProduceTo, REQUEST_TIMEOUT, Route,
 };
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -24,16 +24,21 @@ const BOTH: &[u8] = b"\0\0\0\0\0\x01\0\x06orders\0\0\0\x02\0\0\0\0\0\0\0\x01\xff
 /// 90 seconds old.
 struct Fixture {
     broker: TestBroker,
-    client: Client,
+    cluster: Cluster,
 }
 
 impl Fixture {
     async fn open() -> Self {
         let http = Some("127.0.0.1:0".to_owned());
         let broker = TestBroker::start_with(|settings| settings.http_listen = http).await;
-        let address = broker.address.to_string();
-        let connect = Connect { address: &address, client_id: "test", timeout: REQUEST_TIMEOUT };
-        let mut client = Client::connect(connect).await.unwrap();
+        let options = ClusterOptions {
+            bootstrap: broker.address.to_string(),
+            client_id: "test".to_owned(),
+            timeout: REQUEST_TIMEOUT,
+            security: Default::default(),
+            memory: None,
+        };
+        let mut cluster = Cluster::connect(options).await.unwrap();
         let orders = NewTopic {
             name: "orders",
             partitions: Some(2),
@@ -41,13 +46,17 @@ impl Fixture {
             configs: &[],
             validate_only: false,
         };
-        client.create_topic(&orders).await.unwrap();
+        cluster.create_topic(&orders).await.unwrap();
         for (index, count) in [(0, 10), (1, 3)] {
             let partition = PartitionIndex::new(index);
             let to = ProduceTo { topic: "orders", partition, acks: Acks::All };
-            client.produce(to, records(count)).await.unwrap();
+            let leader = Route::Leader("orders", partition);
+            cluster
+                .on(leader, async |client| client.produce(to, records(count)).await)
+                .await
+                .unwrap();
         }
-        Self { broker, client }
+        Self { broker, cluster }
     }
 
     /// Commits offsets as a consumer that is not a group member.
@@ -59,13 +68,12 @@ impl Fixture {
             leader_epoch: LeaderEpoch::NONE,
         };
         let offsets: Vec<CommittedOffset> = offsets.iter().map(entry).collect();
-        self.client.coordinator(Coordinated::Group(group)).await.unwrap();
-        let outcomes = self.client.commit(group, &offsets).await.unwrap();
+        let outcomes = self.cluster.commit(group, &offsets).await.unwrap();
         assert!(outcomes.iter().all(|outcome| outcome.refused.is_none()), "{outcomes:?}");
     }
 
     async fn committed(&mut self, group: &str) -> Vec<(i32, i64)> {
-        let committed = self.client.committed(group).await.unwrap();
+        let committed = self.cluster.committed(group).await.unwrap();
         committed.iter().map(|entry| (entry.partition.get(), entry.offset.get())).collect()
     }
 

@@ -1,5 +1,7 @@
 //! Metadata, CreateTopics and DeleteTopics requests.
 
+use std::time::Duration;
+
 use std::collections::HashMap;
 
 use highwater_kafka::codec;
@@ -14,8 +16,11 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 
-use super::retry::RetryPolicy;
+use super::retry::Deadline;
 use super::{Client, ClientError};
+
+/// How long to wait for the leaders of a new topic.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const METADATA_VERSION: i16 = 12;
 const RELIABLE_EPOCHS_FROM: i16 = 9;
@@ -180,8 +185,8 @@ impl Client {
         if topic.validate_only {
             return Ok(());
         }
-        let mut retry = RetryPolicy::default();
-        while !self.has_leaders(topic.name).await? && retry.wait_for_retry().await {}
+        let mut deadline = Deadline::after(ELECTION_WAIT_MAX);
+        while !self.has_leaders(topic.name).await? && deadline.wait_for_retry().await {}
         Ok(())
     }
 

@@ -51,19 +51,6 @@ impl Client {
     /// Returns the node id and address of the coordinator. The request makes the broker create the
     /// coordinator's internal topic if it does not exist yet.
     pub async fn coordinator(&mut self, of: Coordinated<'_>) -> Result<(i32, String), ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.coordinator_once(of).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn coordinator_once(
-        &mut self,
-        of: Coordinated<'_>,
-    ) -> Result<(i32, String), ClientError> {
         self.coordinators(&[of]).await?.pop().expect("there is a result for each key")
     }
 

@@ -161,20 +161,6 @@ impl Client {
         to: ProduceTo<'_>,
         batch: Bytes,
     ) -> Result<Offset, ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.produce_once(to, batch.clone()).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn produce_once(
-        &mut self,
-        to: ProduceTo<'_>,
-        batch: Bytes,
-    ) -> Result<Offset, ClientError> {
         let mut results =
             self.produce_request(to.topic, to.acks, None, &[(to.partition, batch)]).await?;
         results.pop().expect("there is a result for each batch")
@@ -232,16 +218,6 @@ impl Client {
         &mut self,
         from: FetchFrom<'_>,
     ) -> Result<(Fetched, Aborted), ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.fetch_once(from).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn fetch_once(&mut self, from: FetchFrom<'_>) -> Result<(Fetched, Aborted), ClientError> {
         let FetchFrom { topic, partition, offset, wait, bytes_max, isolation } = from;
         let limits = FetchLimits { wait, bytes_max, partition_bytes_max: bytes_max, isolation };
         let key = (topic.to_owned(), partition);
@@ -310,34 +286,8 @@ impl Client {
         partition: PartitionIndex,
         at: OffsetAt,
     ) -> Result<ListedOffset, ClientError> {
-        self.list_offset_with_isolation(topic, partition, at, Isolation::ReadUncommitted).await
-    }
-
-    /// Like [`Client::list_offset`], at the given isolation level.
-    pub(crate) async fn list_offset_with_isolation(
-        &mut self,
-        topic: &str,
-        partition: PartitionIndex,
-        at: OffsetAt,
-        isolation: Isolation,
-    ) -> Result<ListedOffset, ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.list_offset_once(topic, partition, at, isolation).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn list_offset_once(
-        &mut self,
-        topic: &str,
-        partition: PartitionIndex,
-        at: OffsetAt,
-        isolation: Isolation,
-    ) -> Result<ListedOffset, ClientError> {
-        let listed = self.list_offsets_request(topic, &[partition], at, isolation).await?;
+        let listed =
+            self.list_offsets_request(topic, &[partition], at, Isolation::ReadUncommitted).await?;
         match listed.into_iter().next() {
             Some((_, result)) => result,
             None => Err(self.connection.malformed("the response contains no partition")),

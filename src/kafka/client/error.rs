@@ -162,7 +162,7 @@ impl ClientError {
 }
 
 /// Whether the error is temporary: a leader election or a coordinator load is in progress.
-pub(super) fn is_retriable(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     const RETRIABLE: [ErrorCode; 4] = [
         ErrorCode::LeaderNotAvailable,
         ErrorCode::NotLeaderOrFollower,

@@ -121,16 +121,6 @@ impl Client {
 
     /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
     pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.describe_group_once(group).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn describe_group_once(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
         match self.describe_consumer_group(group).await {
             Ok(description) => Ok(description),
             Err(error) if may_be_classic(&error) => self.describe_classic_group(group).await,

@@ -1,7 +1,7 @@
 //! The Kafka client of the command line and of the mirror.
 //!
 //! A [`Client`] is a connection to one broker. It belongs to one task, has one call in flight at
-//! a time, and does not follow partition leaders; `cluster` builds on it to do so, and
+//! a time, and never retries. `cluster` builds on it to retry and to follow partition leaders, and
 //! `group_member` on that. Only the responses that a mirror gets pass the allocation guard
 //! that protects the broker, so make other calls only to trusted brokers.
 //!
@@ -57,7 +57,6 @@ pub use self::group_member::{Member, Subscription};
 pub use self::group_offsets::{CommittedOffset, CommittedOffsets, PartitionOutcome};
 pub use self::quorum::{Quorum, QuorumReplica};
 pub use self::reassignments::{Reassignment, RegisteredBroker};
-use self::retry::RetryPolicy;
 pub use self::retry::{Backoff, Deadline};
 pub use self::share_groups::{ShareGroupDescription, ShareGroupMember, ShareOffset};
 pub use self::share_member::{Acquired, ShareMember, Verdict};
@@ -78,7 +77,6 @@ pub use transactions::{
 #[derive(Debug)]
 pub struct Client {
     connection: Connection,
-    retry_policy: RetryPolicy,
 }
 
 impl Client {
@@ -93,7 +91,7 @@ impl Client {
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
         let connection = Connection::open(args, security, None).await?;
-        Ok(Self { connection, retry_policy: RetryPolicy::default() })
+        Ok(Self { connection })
     }
 
     /// The address to which the connection was opened.

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::topic_name;
-use super::{Client, ClientError, Coordinated};
+use super::{Client, ClientError};
 
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
 /// The first version that filters by duration (KIP-994).
@@ -90,19 +90,6 @@ impl Client {
         &mut self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        let mut retry = self.retry_policy;
-        loop {
-            match self.list_transactions_once(filter).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn list_transactions_once(
-        &mut self,
-        filter: &TransactionFilter,
-    ) -> Result<Vec<ListedTransaction>, ClientError> {
         let version = self
             .connection
             .negotiate_version::<ListTransactionsRequest>(LIST_TRANSACTIONS_VERSION)?;
@@ -135,22 +122,6 @@ impl Client {
     /// Describes the transaction of a transactional id. Fails with TRANSACTIONAL_ID_NOT_FOUND if
     /// the id is unknown.
     pub async fn describe_transaction(
-        &mut self,
-        id: &str,
-    ) -> Result<TransactionDescription, ClientError> {
-        // Like Kafka's tools, find the coordinator first: there is none until `__transaction_state`
-        // has been created.
-        self.coordinator(Coordinated::Transactions(id)).await?;
-        let mut retry = self.retry_policy;
-        loop {
-            match self.describe_transaction_once(id).await {
-                Err(error) if retry.should_retry(&error).await => {}
-                result => return result,
-            }
-        }
-    }
-
-    pub(super) async fn describe_transaction_once(
         &mut self,
         id: &str,
     ) -> Result<TransactionDescription, ClientError> {

@@ -202,7 +202,7 @@ impl Cluster {
         id: &str,
     ) -> Result<TransactionDescription, ClientError> {
         let route = Route::Coordinator(Coordinated::Transactions(id));
-        self.on(route, async |client| client.describe_transaction_once(id).await).await
+        self.on(route, async |client| client.describe_transaction(id).await).await
     }
 }
 

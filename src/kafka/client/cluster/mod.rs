@@ -31,7 +31,7 @@ pub use self::routing::Route;
 pub use self::transaction::Transactions;
 use super::connection::Connection;
 pub use super::data::PartitionKey;
-use super::retry::{Deadline, RetryPolicy};
+use super::retry::Deadline;
 use super::{Client, ClientError, Connect, Topics};
 
 /// How to reach a cluster.
@@ -52,9 +52,8 @@ impl ClusterOptions {
     pub async fn open(&self, addresses: &str) -> Result<Client, ClientError> {
         let connect =
             Connect { address: addresses, client_id: &self.client_id, timeout: self.timeout };
-        // A retry on the same connection cannot follow a leader, so the cluster retries instead.
         let connection = Connection::open(connect, &self.security, self.memory.as_ref()).await?;
-        Ok(Client { connection, retry_policy: RetryPolicy::NEVER })
+        Ok(Client { connection })
     }
 }
 
