@@ -8,10 +8,10 @@ use clap::{Args, Subcommand};
 use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::{Progress, note};
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::stopped_node::{NodeArguments, without_deletions};
 use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, StoreUrl};
 use highwater_env::Env;
@@ -138,8 +138,4 @@ fn recall(
     }
     writeln!(out, "{topic}: recalled {}; the topic is local", format_count(bytes, "byte"))?;
     Ok(out.flush()?)
-}
-
-fn failed(error: impl std::fmt::Display) -> CommandError {
-    CommandError::Failed(error.to_string())
 }

@@ -9,6 +9,7 @@ pub mod kafka_tools;
 pub mod output;
 pub mod process;
 
+use std::fmt::Display;
 use std::io;
 
 use highwater_broker::redrive::Refusal;
@@ -38,6 +39,16 @@ impl CommandError {
             Self::Output(_) => 1,
         }
     }
+}
+
+/// A [`CommandError::Usage`] with the text of `cause`.
+pub fn usage(cause: impl Display) -> CommandError {
+    CommandError::Usage(cause.to_string())
+}
+
+/// A [`CommandError::Failed`] with the text of `cause`.
+pub fn failed(cause: impl Display) -> CommandError {
+    CommandError::Failed(cause.to_string())
 }
 
 impl From<Refusal> for CommandError {

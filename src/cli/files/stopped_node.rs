@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use clap::Args;
 use highwater_app::{Preflight, StartError};
 use highwater_broker::StoredLog;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{Env, FileSystem, Overlay};
 use highwater_log::repair::{Survey, survey};
@@ -47,7 +47,7 @@ impl NodeArguments {
             set.extend(metadata.map(|path| ("metadata.log.dir".to_owned(), text(path))));
         }
         let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
-        let loaded = arguments.load(files).map_err(|e| CommandError::Usage(e.to_string()))?;
+        let loaded = arguments.load(files).map_err(usage)?;
         if let Some(missing) = loaded.settings.log_dirs.iter().find(|path| !exists(path)) {
             let text = format!("{} does not exist or cannot be read", missing.display());
             return Err(CommandError::Failed(text));

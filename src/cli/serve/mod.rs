@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use highwater_app::cluster::{self, Join, JoinState, Network};
 use highwater_app::{self as app, Running, StartArgs, StartError};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::process::Signals;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::{BrokerSettings, Loaded};
 use highwater_env::{self as env, Clock, Env};
 use highwater_observe::{self as observe, Logging, info, warn};
@@ -29,8 +29,7 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a broker until it is stopped.
 pub(super) fn run(env: &Env, arguments: &BrokerArguments) -> Result<ExitCode, CommandError> {
-    let loaded =
-        arguments.load(env.files.as_ref()).map_err(|e| CommandError::Usage(e.to_string()))?;
+    let loaded = arguments.load(env.files.as_ref()).map_err(usage)?;
     let durability = loaded.settings.topic_defaults.durability;
     run_loaded(env, loaded, async |running| {
         announce(env, running, durability);
@@ -85,7 +84,7 @@ async fn serve(
     on_started: impl AsyncFnOnce(&Running) -> Result<(), CommandError>,
 ) -> Result<ExitCode, CommandError> {
     // Install the handlers first, so that a signal during a long startup is not lost.
-    let mut signals = Signals::new().map_err(|e| CommandError::Failed(e.to_string()))?;
+    let mut signals = Signals::new().map_err(failed)?;
     let systemd = Systemd::starting(&env.clock);
     let is_in_cluster = settings.etcd().is_some();
     let mut on_started = Some(on_started);
@@ -98,7 +97,7 @@ async fn serve(
             false => Some(app::start(args).await),
         };
         let Some(started) = started else { return Ok(ExitCode::SUCCESS) };
-        let running = started.map_err(|e| CommandError::Failed(e.to_string()))?;
+        let running = started.map_err(failed)?;
         match on_started.take() {
             Some(on_started) => {
                 if let Err(error) = on_started(&running).await {

@@ -6,10 +6,10 @@ mod explain;
 use std::io::{self, Write};
 
 use clap::{ArgGroup, Args, Subcommand};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::Table;
+use highwater_cli_base::{CommandError, usage};
 use highwater_kafka_client::Route;
 use highwater_security::acl::{Acl, AclFields, MATCH, Operation, PatternType, Permission};
 use highwater_security::usable::check_acl;
@@ -144,10 +144,10 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
                 operation: operation.code(),
                 permission: permission.code(),
             });
-            acls.push(acl.map_err(|error| CommandError::Usage(error.to_string()))?);
+            acls.push(acl.map_err(usage)?);
         }
     }
-    acls.iter().try_for_each(check_acl).map_err(|error| CommandError::Usage(error.to_string()))?;
+    acls.iter().try_for_each(check_acl).map_err(usage)?;
     let mut cluster = arguments.common.address.cluster().await?;
     cluster.on(Route::Controller, async |client| client.create_acls(&acls).await).await?;
     Ok(acls)

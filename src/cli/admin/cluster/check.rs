@@ -5,14 +5,14 @@ use std::io::{self, Write};
 
 use clap::Args;
 use highwater_app::cluster::{Network, Services};
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::source_wals::{self, ReadWal};
 use highwater_config::BrokerSettings;
 use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Cuts, View};
 
-use super::{ClusterArguments, READ_ATTEMPTS_MAX, WalStoreArguments, changes_too_fast, failed};
+use super::{ClusterArguments, READ_ATTEMPTS_MAX, WalStoreArguments, changes_too_fast};
 
 #[derive(Debug, Args)]
 pub struct CheckArguments {

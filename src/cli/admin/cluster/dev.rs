@@ -9,16 +9,14 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
 use highwater_cli_base::process::{Signals, write_line};
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::{ETCD, STORE};
 use highwater_env::{self as env, Clock, Env, Shutdown};
 use highwater_testing::ReservedPorts;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
-
-use super::failed;
 
 const BROKERS: usize = 3;
 const ANY_LOOPBACK_PORT: &str = "127.0.0.1:0";
@@ -206,7 +204,7 @@ impl BrokerPlan {
             ..Default::default()
         }
         .load(env.files.as_ref());
-        loaded.map(drop).map_err(|error| CommandError::Usage(error.to_string()))
+        loaded.map(drop).map_err(usage)
     }
 }
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use highwater_app::cluster::{Network, Services};
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::Progress;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::source_wals::schedules::find_lost_firings;
 use highwater_cli_files::source_wals::{self, ReadWal};
 use highwater_cli_files::stopped_node::without_deletions;
@@ -29,7 +29,7 @@ use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
 
-use super::{ExportArguments, READ_ATTEMPTS_MAX, changes_too_fast, failed};
+use super::{ExportArguments, READ_ATTEMPTS_MAX, changes_too_fast};
 
 const STAGING_DIRECTORY: &str = "restoring";
 const LOCK_FILE: &str = "export.lock";

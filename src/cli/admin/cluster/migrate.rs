@@ -9,8 +9,8 @@ use highwater_app::cluster::{Network, Services};
 use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::Broker;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::Progress;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::stopped_node::{NodeArguments, without_deletions};
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, FileLock, Overlay};
@@ -22,7 +22,7 @@ use highwater_storage::remote::wal::{self, SummaryId, WalId};
 use highwater_types::TopicName;
 use parking_lot::Mutex;
 
-use super::{failed, with_unenforced_acls};
+use super::with_unenforced_acls;
 
 pub(super) fn run(
     env: &Env,

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use highwater_app::cluster::{Network, Services};
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
-use highwater_cli_base::{CommandError, connect};
+use highwater_cli_base::{CommandError, connect, failed, usage};
 use highwater_cli_files::stopped_node::NodeArguments;
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
@@ -207,7 +207,7 @@ impl ClusterArguments {
             ..Default::default()
         }
         .load(env.files.as_ref());
-        Ok(loaded.map_err(|error| CommandError::Usage(error.to_string()))?.settings)
+        Ok(loaded.map_err(usage)?.settings)
     }
 }
 
@@ -215,10 +215,6 @@ impl ClusterArguments {
 fn with_unenforced_acls(set: &[(String, String)]) -> Vec<(String, String)> {
     let allow = (highwater_config::ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned());
     set.iter().cloned().chain([allow]).collect()
-}
-
-fn failed(error: impl std::fmt::Display) -> CommandError {
-    CommandError::Failed(error.to_string())
 }
 
 fn changes_too_fast() -> CommandError {

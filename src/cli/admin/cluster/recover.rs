@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use highwater_app::cluster::{Network, Services};
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::source_wals;
 use highwater_config::{BrokerSettings, ETCD};
 use highwater_env::{Env, Mistake};
@@ -12,8 +12,6 @@ use highwater_log::tiering::SegmentCheck;
 use highwater_metadata::etcd::{ClusterState, Cuts, MetadataRoot};
 use highwater_metadata::{cluster_version, shared_log};
 use highwater_storage::remote::wal::{Entry, EntryId};
-
-use super::failed;
 
 pub(super) fn run(
     settings: &BrokerSettings,

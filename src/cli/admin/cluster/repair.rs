@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use highwater_app::cluster::{Network, Services};
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_files::source_wals::ReadWal;
 use highwater_cli_files::source_wals::schedules::find_lost_firings;
 use highwater_config::BrokerSettings;
@@ -15,7 +15,6 @@ use highwater_log::tiering::with_replacements;
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
 use super::check::{CheckArguments, Survey};
-use super::failed;
 
 /// A summary that the log's broker began before it was fenced may still arrive.
 const SEQUENCE_STEP: u64 = 1 << 32;

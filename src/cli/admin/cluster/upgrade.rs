@@ -3,12 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Client, Route};
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
-
-use super::failed;
 
 #[derive(Debug, Args)]
 pub struct UpgradeArguments {

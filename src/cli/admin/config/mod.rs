@@ -7,9 +7,9 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use highwater_app as app;
-use highwater_cli_base::broker_arguments::{BrokerArguments, SourcesError};
+use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::output::format::OutputArguments;
-use highwater_cli_base::{CommandError, connect};
+use highwater_cli_base::{CommandError, connect, usage};
 use highwater_config::{
     self as config, BrokerSettings, DescribedConfig, Layers, Overrides, Scope, Setting, Source,
     StaticValue, Update, accepted, describe_broker, status_text, table,
@@ -93,10 +93,6 @@ pub fn run(command: ConfigCommand, out: &mut dyn Write) -> Result<(), CommandErr
 
 fn settings(arguments: &BrokerArguments) -> Result<BrokerSettings, CommandError> {
     Ok(arguments.load(&Disk).map_err(usage)?.settings)
-}
-
-fn usage(error: SourcesError) -> CommandError {
-    CommandError::Usage(error.to_string())
 }
 
 fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandError> {

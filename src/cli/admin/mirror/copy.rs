@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_app::{self as app, Blueprint, Preflight};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_cli_base::datetime::ago;
 use highwater_cli_base::output::human::{format_count, format_size};
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::process::Signals;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_cli_files::stopped_node::without_deletions;
 use highwater_cli_records::consume::consumer::StartPosition;
 use highwater_env::{EntryKind, Env, FileSystem, write_atomically};
@@ -62,9 +62,7 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
     blueprint.set("metadata.log.dir", data_dir.display());
     // The promotion syncs everything.
     blueprint.set("highwater.durability", "os");
-    let settings = without_deletions(
-        blueprint.load(&[]).map_err(|error| CommandError::Usage(error.to_string()))?.settings,
-    );
+    let settings = without_deletions(blueprint.load(&[]).map_err(usage)?.settings);
     let settings = app::within_memory_limit(settings, highwater_env::memory_limit());
     // A low limit only makes the broker close and reopen more files.
     let _ = highwater_env::raise_descriptor_limit();
@@ -145,8 +143,4 @@ fn remove_contents(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
         EntryKind::Directory => files.remove_dir_all(&directory.join(&entry.name)),
         EntryKind::File => files.remove_if_there(&directory.join(&entry.name)).map(drop),
     })
-}
-
-fn failed(error: impl std::fmt::Display) -> CommandError {
-    CommandError::Failed(error.to_string())
 }

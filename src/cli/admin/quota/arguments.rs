@@ -1,7 +1,7 @@
 //! The entity and the values on a `highwater quota` command line.
 
 use clap::Args;
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::parse_bytes;
 use highwater_security::quota::{Entity, EntityType, QuotaKey};
 
@@ -50,7 +50,7 @@ impl EntityArguments {
             let text = "--user takes a name; for the default, use --default-user";
             return Err(CommandError::Usage(text.to_owned()));
         }
-        Entity::parse(self.parts()).map_err(|error| CommandError::Usage(error.to_string()))
+        Entity::parse(self.parts()).map_err(usage)
     }
 }
 

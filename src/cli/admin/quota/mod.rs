@@ -6,11 +6,11 @@ mod explain;
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_size;
 use highwater_cli_base::output::table::Table;
+use highwater_cli_base::{CommandError, usage};
 use highwater_kafka_client::Route;
 use highwater_security::quota::{Entity, EntityType, FilterComponent, Quota, QuotaKey};
 use highwater_security::usable::check_user_name;
@@ -117,7 +117,7 @@ async fn list(arguments: &ListArguments) -> Result<Vec<Quota>, CommandError> {
 async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
     let entity = arguments.entity.entity()?;
     if let Some(user) = &arguments.entity.user {
-        check_user_name(user).map_err(|error| CommandError::Usage(error.to_string()))?;
+        check_user_name(user).map_err(usage)?;
     }
     let mut quotas = Vec::new();
     for &(key, value) in &arguments.settings {

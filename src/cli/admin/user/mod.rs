@@ -10,7 +10,7 @@ use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_cli_base::{CommandError, connect};
+use highwater_cli_base::{CommandError, connect, usage};
 use highwater_env::{self as env, SystemRandom};
 use highwater_kafka_client::CredentialChange;
 use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
@@ -112,7 +112,7 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
 
 async fn create(arguments: &PasswordArguments) -> Result<(), CommandError> {
     let name = &arguments.name;
-    check_user_name(name).map_err(|error| CommandError::Usage(error.to_string()))?;
+    check_user_name(name).map_err(usage)?;
     let password = arguments.password()?;
     let mut store = arguments.store.open().await?;
     if !store.describe(Some(name)).await?.is_empty() {

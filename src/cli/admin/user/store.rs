@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use highwater_app::Preflight;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::ALLOW_UNENFORCED_ACLS;
 use highwater_env::Env;
 use highwater_kafka_client::{Cluster, CredentialChange, Route, ScramUsers};
@@ -51,7 +51,7 @@ impl StoreArguments {
             ..BrokerArguments::default()
         };
         let env = Env::system();
-        let loaded = node.load(&*env.files).map_err(|e| CommandError::Usage(e.to_string()))?;
+        let loaded = node.load(&*env.files).map_err(usage)?;
         Ok(UserStore::Stopped(Box::new(Preflight::read(&env, loaded.settings).map_err(failed)?)))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_log::topic_id_in;
 use highwater_metadata::journal::load_for_startup;
 use highwater_metadata::journal::salvage::{LaterRecords, Salvage};
@@ -45,7 +45,7 @@ impl Repair<'_> {
         let now = self.env.clock.wall();
         if !self.arguments.execute {
             let applied = chosen.apply(self.files.as_ref(), &directory, now);
-            return applied.map(|_| true).map_err(|error| CommandError::Failed(error.to_string()));
+            return applied.map(|_| true).map_err(failed);
         }
         if self.arguments.strategy().is_none() || !self.arguments.selects(METADATA_DIRECTORY) {
             self.print_line(

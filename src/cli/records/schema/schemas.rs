@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_gateway_registry::states_doubt;
 use highwater_gateway_schema::payload::Registered;
 use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
@@ -225,7 +225,7 @@ impl Schemas {
     }
 
     fn client(&self) -> Result<&RegistryClient, CommandError> {
-        self.client.as_ref().map_err(|error| CommandError::Usage(error.to_string()))
+        self.client.as_ref().map_err(usage)
     }
 }
 

@@ -4,10 +4,10 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::datetime::format_timestamp;
 use highwater_cli_base::process::write_line;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{Layers, Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
 use highwater_types::{BrokerId, Timestamp};
@@ -111,7 +111,7 @@ fn sources(
             .iter()
             .for_each(|path| warn(&format!("{path:?} is not read, because {chosen:?} is")));
     }
-    let sources = arguments.sources(files).map_err(|e| CommandError::Usage(e.to_string()))?;
+    let sources = arguments.sources(files).map_err(usage)?;
     variables.resolve_escapes()?;
     variables.translate_advertised_host(&sources);
     Ok(Sources { variables: variables.into_settings(), ..sources })
@@ -120,10 +120,7 @@ fn sources(
 /// Loads the settings. Unless the operator chose a data directory, looks for one at the paths of
 /// Kafka's images.
 fn load(files: &dyn FileSystem, mut sources: Sources) -> Result<Loaded, CommandError> {
-    let load = |sources: &Sources| {
-        BrokerArguments::load_sources(files, sources)
-            .map_err(|e| CommandError::Usage(e.to_string()))
-    };
+    let load = |sources: &Sources| BrokerArguments::load_sources(files, sources).map_err(usage);
     let loaded = load(&sources)?;
     let origin = loaded.settings.statics.get("log.dirs").map(|given| &given.origin);
     let is_image_default = matches!(origin, Some(Origin::Variable(name)) if name == DEFAULT_LOG_DIRS)

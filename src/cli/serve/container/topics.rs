@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use highwater_broker::Broker;
 use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env as env;
 use highwater_metadata::ChangeError;
 
@@ -90,7 +90,7 @@ pub(super) async fn create(
     let broker = Arc::clone(broker);
     let request = CreateTopics { topics, mode: Mode::Apply };
     let outcomes = env::spawn_blocking(move || broker.admin().create_topics(request)).await;
-    for outcome in outcomes.map_err(|error| CommandError::Failed(error.to_string()))? {
+    for outcome in outcomes.map_err(failed)? {
         match outcome.result {
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
