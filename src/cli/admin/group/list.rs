@@ -99,7 +99,7 @@ pub(super) async fn list(
             lag(row).to_string(),
         ]);
     }
-    Ok(arguments.output.write(out, || rows.iter().map(json).collect(), |out| table.write(out))?)
+    Ok(arguments.output.write_list(out, &rows, json, &table)?)
 }
 
 async fn describe_row(

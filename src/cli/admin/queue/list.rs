@@ -68,5 +68,5 @@ pub(super) async fn list(
             topics.join(","),
         ]);
     }
-    Ok(arguments.output.write(out, || rows.iter().map(json).collect(), |out| table.write(out))?)
+    Ok(arguments.output.write_list(out, &rows, json, &table)?)
 }

@@ -50,22 +50,19 @@ pub(super) async fn explain(
             "sharedBy": found.as_ref().map(|limit| limit.shared_by),
         })
     };
-    let text = |out: &mut dyn Write| {
-        let mut table = Table::new(["key", "value", "set for", "shared by"]);
-        for (key, found) in &explained {
-            let [value, entity, shared_by] = match found {
-                Some(limit) => [
-                    format_value(key, limit.value),
-                    limit.entity.to_string(),
-                    limit.shared_by.to_owned(),
-                ],
-                None => ["unlimited".to_owned(), String::new(), String::new()],
-            };
-            table.push([(*key).to_owned(), value, entity, shared_by]);
-        }
-        table.write(out)
-    };
-    Ok(arguments.common.output.write(out, || explained.iter().map(json).collect(), text)?)
+    let mut table = Table::new(["key", "value", "set for", "shared by"]);
+    for (key, found) in &explained {
+        let [value, entity, shared_by] = match found {
+            Some(limit) => [
+                format_value(key, limit.value),
+                limit.entity.to_string(),
+                limit.shared_by.to_owned(),
+            ],
+            None => ["unlimited".to_owned(), String::new(), String::new()],
+        };
+        table.push([(*key).to_owned(), value, entity, shared_by]);
+    }
+    Ok(arguments.common.output.write_list(out, &explained, json, &table)?)
 }
 
 impl ExplainArguments {

@@ -95,7 +95,7 @@ pub(super) async fn find(
             format!("{} ago", format_duration(elapsed(active.last_timestamp, now))),
         ]);
     }
-    Ok(arguments.output.write(out, || open.iter().map(json).collect(), |out| table.write(out))?)
+    Ok(arguments.output.write_list(out, &open, json, &table)?)
 }
 
 fn json(open: &OpenTransaction) -> Value {

@@ -82,7 +82,7 @@ pub(super) async fn list(
     for one in &listed {
         table.push([one.id.clone(), one.producer.to_string(), one.state.clone()]);
     }
-    Ok(arguments.output.write(out, || listed.iter().map(json).collect(), |out| table.write(out))?)
+    Ok(arguments.output.write_list(out, &listed, json, &table)?)
 }
 
 fn json(listed: &ListedTransaction) -> Value {

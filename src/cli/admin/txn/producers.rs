@@ -54,11 +54,7 @@ pub(super) async fn list(
             active.transaction_start.map(|start| start.to_string()).unwrap_or_default(),
         ]);
     }
-    Ok(arguments.output.write(
-        out,
-        || producers.iter().map(json).collect(),
-        |out| table.write(out),
-    )?)
+    Ok(arguments.output.write_list(out, &producers, json, &table)?)
 }
 
 pub(super) fn json(active: &ActiveProducer) -> Value {

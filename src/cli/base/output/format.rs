@@ -9,6 +9,8 @@ use clap::{Args, ValueEnum};
 use highwater_kafka_client::PartitionKey;
 use serde_json::{Value, json};
 
+use super::table::Table;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// Text for people
@@ -38,6 +40,17 @@ impl OutputArguments {
         text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()> {
         if self.is_json() { write_json(out, &json()) } else { text(out) }
+    }
+
+    /// Writes `items` as a JSON array, or else `table`, which has a row for each.
+    pub fn write_list<T, const N: usize>(
+        self,
+        out: &mut dyn Write,
+        items: &[T],
+        to_json: impl Fn(&T) -> Value,
+        table: &Table<N>,
+    ) -> io::Result<()> {
+        self.write(out, || items.iter().map(to_json).collect(), |out| table.write(out))
     }
 }
 

@@ -47,35 +47,31 @@ pub(super) async fn list(
         listed.truncate(arguments.limit);
         note(&format!("showing the first {}; raise --limit to see more", arguments.limit));
     }
-    let text = |out: &mut dyn Write| {
-        let mut table = Table::new([
-            "time",
-            "topic",
-            "partition",
-            "offset",
-            "deliveries",
-            "cause",
-            "state",
-            "key",
-            "value",
+    let mut table = Table::new([
+        "time",
+        "topic",
+        "partition",
+        "offset",
+        "deliveries",
+        "cause",
+        "state",
+        "key",
+        "value",
+    ]);
+    for DeadLetter { letter, state, .. } in &listed {
+        table.push([
+            format_timestamp(letter.record.timestamp),
+            letter.source.topic.clone(),
+            letter.source.partition.to_string(),
+            letter.source.offset.to_string(),
+            optional(letter.delivery_count),
+            describe_cause(letter),
+            state.name().to_owned(),
+            preview(letter.record.key.as_deref()),
+            preview(letter.record.value.as_deref()),
         ]);
-        for DeadLetter { letter, state, .. } in &listed {
-            table.push([
-                format_timestamp(letter.record.timestamp),
-                letter.source.topic.clone(),
-                letter.source.partition.to_string(),
-                letter.source.offset.to_string(),
-                optional(letter.delivery_count),
-                describe_cause(letter),
-                state.name().to_owned(),
-                preview(letter.record.key.as_deref()),
-                preview(letter.record.value.as_deref()),
-            ]);
-        }
-        table.write(out)
-    };
-    let json = || listed.iter().map(|listed| to_json(&of.topic, listed)).collect();
-    Ok(arguments.output.write(out, json, text)?)
+    }
+    Ok(arguments.output.write_list(out, &listed, |listed| to_json(&of.topic, listed), &table)?)
 }
 
 fn describe_cause(Letter { cause, reason, .. }: &Letter) -> String {

@@ -34,21 +34,18 @@ pub(super) async fn list(
     let selection = if arguments.all { ScheduleSelection::All } else { ScheduleSelection::Pending };
     let mut records = arguments.records.find(&mut cluster, selection).await?;
     records.truncate(arguments.limit.unwrap_or(usize::MAX));
-    let text = |out: &mut dyn Write| {
-        let mut table = Table::new(["due", "partition", "offset", "id", "target", "state"]);
-        for record in &records {
-            table.push([
-                format_timestamp(record.due),
-                record.partition.to_string(),
-                record.offset.to_string(),
-                optional(record.id.as_deref().map(String::from_utf8_lossy)),
-                optional(record.target.as_ref()),
-                record.state.to_string(),
-            ]);
-        }
-        table.write(out)
-    };
-    Ok(arguments.output.write(out, || records.iter().map(to_json).collect(), text)?)
+    let mut table = Table::new(["due", "partition", "offset", "id", "target", "state"]);
+    for record in &records {
+        table.push([
+            format_timestamp(record.due),
+            record.partition.to_string(),
+            record.offset.to_string(),
+            optional(record.id.as_deref().map(String::from_utf8_lossy)),
+            optional(record.target.as_ref()),
+            record.state.to_string(),
+        ]);
+    }
+    Ok(arguments.output.write_list(out, &records, to_json, &table)?)
 }
 
 pub(crate) fn to_json(record: &Scheduled) -> Value {
