@@ -39,7 +39,7 @@ pub fn parse_timestamp(text: &str) -> Result<Timestamp, String> {
         let offset_seconds = pieces.to_numeric_offset().map_or(0, |offset| offset.seconds());
         let utc = local.duration_since(EPOCH) - SignedDuration::from_secs(offset_seconds.into());
         // Record timestamps are not negative; -1 means that a record has none.
-        i64::try_from(utc.as_millis()).ok().filter(|_| !utc.is_negative())
+        if utc.is_negative() { None } else { i64::try_from(utc.as_millis()).ok() }
     });
     millis.map(Timestamp::new).ok_or_else(|| EXPECTED_TIMESTAMP.to_owned())
 }

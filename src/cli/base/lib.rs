@@ -11,6 +11,7 @@ pub mod process;
 
 use std::fmt::Display;
 use std::io;
+use std::str::FromStr;
 
 use highwater_broker::redrive::Refusal;
 
@@ -49,6 +50,11 @@ pub fn usage(cause: impl Display) -> CommandError {
 /// A [`CommandError::Failed`] with the text of `cause`.
 pub fn failed(cause: impl Display) -> CommandError {
     CommandError::Failed(cause.to_string())
+}
+
+/// Parses a number that has only digits: no sign, and no white space.
+pub fn parse_digits<T: FromStr>(text: &str) -> Option<T> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
 impl From<Refusal> for CommandError {

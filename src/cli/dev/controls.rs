@@ -17,8 +17,10 @@ pub(super) fn execute(
     request: ControlRequest,
 ) -> Result<Value, ControlError> {
     let one = |id, found: Option<FaultStatus>| {
-        let unknown = || ControlError::NotFound(format!("there is no fault with id {id}"));
-        found.as_ref().map(describe).ok_or_else(unknown)
+        found
+            .as_ref()
+            .map(describe)
+            .ok_or_else(|| ControlError::NotFound(format!("there is no fault with id {id}")))
     };
     let all = |faults: Vec<FaultStatus>| Ok(faults.iter().map(describe).collect());
     match request {
@@ -64,22 +66,23 @@ fn apply(cluster: &TestCluster, id: i32, control: BrokerControl) -> Result<(), C
 }
 
 fn status(cluster: &TestCluster) -> Value {
-    let state = |broker: &ClusterBroker| {
-        let name = match broker.state() {
-            BrokerState::Running => "running",
-            BrokerState::Isolated => "isolated",
-            _ => "stopped",
-        };
-        (broker.id().to_string(), json!(name))
-    };
     let controller = cluster.controller();
     let offset_ms = millis(cluster.clock_offset());
     let mut status = json!({ "running": controller.is_some(), "clock_offset_ms": offset_ms });
     if !cluster.is_single_node() {
-        status["brokers"] = Value::Object(cluster.brokers().iter().map(state).collect());
+        status["brokers"] = Value::Object(cluster.brokers().iter().map(broker_state).collect());
         status["controller"] = controller.into();
     }
     status
+}
+
+fn broker_state(broker: &ClusterBroker) -> (String, Value) {
+    let name = match broker.state() {
+        BrokerState::Running => "running",
+        BrokerState::Isolated => "isolated",
+        _ => "stopped",
+    };
+    (broker.id().to_string(), json!(name))
 }
 
 fn move_leader(cluster: &TestCluster, body: &[u8]) -> Result<Value, ControlError> {

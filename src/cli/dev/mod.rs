@@ -137,12 +137,7 @@ fn describe(cluster: &TestCluster, control_url: &str) -> String {
     });
     add_urls(&mut ready, &cluster.brokers()[0]);
     if !cluster.is_single_node() {
-        let describe = |member: &ClusterBroker| {
-            let mut entry = json!({ "id": member.id(), "address": member.address() });
-            add_urls(&mut entry, member);
-            entry
-        };
-        ready["brokers"] = cluster.brokers().iter().map(describe).collect();
+        ready["brokers"] = cluster.brokers().iter().map(describe_broker).collect();
     }
     if let Some(path) = cluster.command_config() {
         let client = cluster.client_settings();
@@ -150,6 +145,12 @@ fn describe(cluster: &TestCluster, control_url: &str) -> String {
         ready["command_config"] = path.to_string_lossy().into();
     }
     ready.to_string()
+}
+
+fn describe_broker(member: &ClusterBroker) -> Value {
+    let mut entry = json!({ "id": member.id(), "address": member.address() });
+    add_urls(&mut entry, member);
+    entry
 }
 
 fn add_urls(entry: &mut Value, member: &ClusterBroker) {

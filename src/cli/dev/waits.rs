@@ -48,8 +48,9 @@ fn wait(
 ) -> Result<(), ControlError> {
     static WAITS: Semaphore = Semaphore::const_new(WAITS_MAX);
     let timeout = fields.duration("timeout_ms")?.unwrap_or(DEFAULT_TIMEOUT);
-    let full = |_| ControlError::Conflict(format!("{WAITS_MAX} waits are in progress already"));
-    let _permit = WAITS.try_acquire().map_err(full)?;
+    let _permit = WAITS.try_acquire().map_err(|_| {
+        ControlError::Conflict(format!("{WAITS_MAX} waits are in progress already"))
+    })?;
     let clock = SystemClock::default();
     loop {
         let remaining = timeout.saturating_sub(clock.monotonic());

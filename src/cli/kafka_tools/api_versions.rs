@@ -39,21 +39,25 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn lines(versions: &BTreeMap<i16, (i16, i16)>) -> Vec<String> {
-    let range = |(min, max): (i16, i16)| {
-        if min == max { min.to_string() } else { format!("{min} to {max}") }
-    };
-    let unknown =
-        versions.iter().map(|(key, both)| (*key, format!("UNKNOWN({key}): {}", range(*both))));
+    let unknown = versions
+        .iter()
+        .map(|(key, both)| (*key, format!("UNKNOWN({key}): {}", format_range(*both))));
     let mut lines: BTreeMap<i16, String> = unknown.collect();
     for &(key, name, newest) in APIS {
         let support = match versions.get(&key).copied() {
             None => "UNSUPPORTED".to_owned(),
-            Some(both) if both.0 > newest => format!("{} [unusable: node too new]", range(both)),
-            Some(both) => format!("{} [usable: {}]", range(both), both.1.min(newest)),
+            Some(both) if both.0 > newest => {
+                format!("{} [unusable: node too new]", format_range(both))
+            }
+            Some(both) => format!("{} [usable: {}]", format_range(both), both.1.min(newest)),
         };
         lines.insert(key, format!("{name}({key}): {support}"));
     }
     lines.into_values().collect()
+}
+
+fn format_range((min, max): (i16, i16)) -> String {
+    if min == max { min.to_string() } else { format!("{min} to {max}") }
 }
 
 /// The key, name and newest version of each API that Kafka 4.4's client knows.

@@ -6,7 +6,7 @@ use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
-use highwater_kafka_client::{Client, Cluster, Route, Topics};
+use highwater_kafka_client::{Cluster, Route, Topics};
 use highwater_types::BrokerId;
 
 use super::admin_config;
@@ -37,8 +37,10 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
                 list_endpoints(&mut connect().await?, flags, out).await
             }
             ([command], Some(id)) if command == "unregister" => {
-                let unregister = async |client: &mut Client| client.unregister_broker(id).await;
-                connect().await?.on(Route::Controller, unregister).await?;
+                connect()
+                    .await?
+                    .on(Route::Controller, async |client| client.unregister_broker(id).await)
+                    .await?;
                 Ok(writeln!(out, "Broker {id} is no longer registered.")?)
             }
             _ => Err(Failure::usage(format!("{USAGE}\nOnly unregister takes --id, and needs it."))),

@@ -80,17 +80,18 @@ fn write_status(cluster_id: &str, quorum: &Quorum, out: &mut dyn Write) -> io::R
 }
 
 fn describe(replicas: &[QuorumReplica]) -> String {
-    let one = |replica: &QuorumReplica| {
-        let mut text = format!("{{\"id\": {}", replica.id);
-        if replica.directory_id != highwater_types::Uuid::ZERO {
-            text += &format!(", \"directoryId\": \"{}\"", replica.directory_id);
-        }
-        if !replica.endpoints.is_empty() {
-            text += &format!(", \"endpoints\": [\"{}\"]", replica.endpoints.join("\", \""));
-        }
-        text + "}"
-    };
-    format!("[{}]", Vec::from_iter(replicas.iter().map(one)).join(", "))
+    format!("[{}]", Vec::from_iter(replicas.iter().map(format_replica)).join(", "))
+}
+
+fn format_replica(replica: &QuorumReplica) -> String {
+    let mut text = format!("{{\"id\": {}", replica.id);
+    if replica.directory_id != highwater_types::Uuid::ZERO {
+        text += &format!(", \"directoryId\": \"{}\"", replica.directory_id);
+    }
+    if !replica.endpoints.is_empty() {
+        text += &format!(", \"endpoints\": [\"{}\"]", replica.endpoints.join("\", \""));
+    }
+    text + "}"
 }
 
 fn write_replication(quorum: &Quorum, out: &mut dyn Write) -> io::Result<()> {

@@ -107,7 +107,9 @@ fn export_to(
     // Otherwise the download finds a changed segment, and fails.
     let check = if arguments.skip_damaged { SegmentCheck::Checksum } else { SegmentCheck::Size };
     let restored = restore_latest(env, &settings, services, check)?;
-    if let Some(first) = restored.losses.first().filter(|_| !arguments.skip_damaged) {
+    if let Some(first) = restored.losses.first()
+        && !arguments.skip_damaged
+    {
         return Err(failed(format_args!(
             "{first}. Run `highwater cluster check` for all damage; --skip-damaged exports the rest"
         )));

@@ -141,7 +141,9 @@ impl WalStoreArguments {
         network: &Network,
     ) -> Result<Services, CommandError> {
         let services = Services::connect(settings, network).map_err(failed)?;
-        if let Some(wal_store) = services.store.wal_store().filter(|_| self.wal_store_is_lost) {
+        if let Some(wal_store) = services.store.wal_store()
+            && self.wal_store_is_lost
+        {
             wal_store.assume_previous_is_lost();
         }
         Ok(services)

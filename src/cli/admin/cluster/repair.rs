@@ -81,7 +81,9 @@ fn close_abandoned(services: &Services) -> Result<(), CommandError> {
 
 fn obstacle(arguments: &RepairArguments, survey: &Survey, wal: &ReadWal) -> Option<String> {
     let owner = survey.view.members.iter().find(|(_, member)| member.wal == wal.id());
-    if let Some((node, _)) = owner.filter(|_| !wal.unadoptable_logs().is_empty()) {
+    if let Some((node, _)) = owner
+        && !wal.unadoptable_logs().is_empty()
+    {
         return Some(format!(
             "broker {node} still has these records, and they are lost if it is killed before its \
              next summary. Restart it cleanly now, which makes it write one"

@@ -36,8 +36,8 @@ pub(super) async fn run(
     let mut cluster = arguments.address.cluster().await?;
     let brokers = cluster.on(Route::Any, Client::registered_brokers).await?;
     let described = cluster.describe(Topics::All).await?;
-    let read_version = async |client: &mut Client| client.feature_level(FEATURE).await;
-    let version = cluster.on(Route::Any, read_version).await?;
+    let version =
+        cluster.on(Route::Any, async |client| client.feature_level(FEATURE).await).await?;
     let mut rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
     for row in rows.iter_mut().filter(|row| !row.broker.is_fenced) {
         row.store_requests = store_requests(&mut cluster, row.broker.address.id).await;

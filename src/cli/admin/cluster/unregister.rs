@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_kafka_client::{Client, Route};
+use highwater_kafka_client::Route;
 use highwater_types::BrokerId;
 
 #[derive(Debug, Args)]
@@ -23,7 +23,6 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let id = BrokerId::new(arguments.id);
-    let unregister = async |client: &mut Client| client.unregister_broker(id).await;
-    cluster.on(Route::Controller, unregister).await?;
+    cluster.on(Route::Controller, async |client| client.unregister_broker(id).await).await?;
     Ok(writeln!(out, "unregistered broker {id}")?)
 }

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::{CommandError, failed};
-use highwater_kafka_client::{Client, Route};
+use highwater_kafka_client::Route;
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
 
 #[derive(Debug, Args)]
@@ -19,8 +19,7 @@ pub(super) async fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    let read = async |client: &mut Client| client.feature_level(FEATURE).await;
-    match cluster.on(Route::Controller, read).await? {
+    match cluster.on(Route::Controller, async |client| client.feature_level(FEATURE).await).await? {
         None => Err(failed(
             "the controller is a single node, or runs a release without cluster versions; restart \
              every broker with this release first",
@@ -29,8 +28,9 @@ pub(super) async fn run(
             Ok(writeln!(out, "The cluster has version {version} already.")?)
         }
         Some(version) => {
-            let raise = async |client: &mut Client| client.raise_feature(FEATURE, NEWEST).await;
-            cluster.on(Route::Controller, raise).await?;
+            cluster
+                .on(Route::Controller, async |client| client.raise_feature(FEATURE, NEWEST).await)
+                .await?;
             Ok(writeln!(out, "Raised the cluster version from {version} to {NEWEST}.")?)
         }
     }

@@ -209,7 +209,7 @@ fn name_dynamic_synonym(error: CommandError, changes: &[ConfigChange]) -> Comman
     let in_milliseconds = |change: &ConfigChange| {
         let ConfigChange::Set(key, _) = change else { return None };
         let stem = key.strip_suffix(".hours").or_else(|| key.strip_suffix(".minutes"))?;
-        table::broker(&format!("{stem}.ms")).filter(|_| error.to_string().contains(key))
+        if error.to_string().contains(key) { table::broker(&format!("{stem}.ms")) } else { None }
     };
     match changes.iter().find_map(in_milliseconds) {
         Some(setting) => CommandError::Failed(format!("{error}; set {} instead", setting.name)),

@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use csv::{Reader, ReaderBuilder, StringRecord, Trim};
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::parse_digits;
 use highwater_config::{EncodingError, UNDECODED, decode_text_lossy};
 use highwater_types::PartitionIndex;
 
@@ -109,8 +110,8 @@ impl Columns {
 /// mean one thousand.
 fn number<T: FromStr>(column: &str, text: &str) -> Result<T, String> {
     let digits = text.strip_suffix(".0").unwrap_or(text);
-    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    number.ok_or_else(|| format!("'{text:.40}' is not a valid {column}; write plain digits"))
+    parse_digits(digits)
+        .ok_or_else(|| format!("'{text:.40}' is not a valid {column}; write plain digits"))
 }
 
 /// Leaves comments and Excel's `sep=;` as empty lines, so that the others keep their numbers.

@@ -204,9 +204,11 @@ async fn partition_lags<'a>(
         let committed = committed.get(partition).copied();
         let log = log_offsets.get(partition).copied();
         let lag = committed.zip(log).map(|(committed, log)| lag::lag(committed, log));
-        let time_lag = match committed.zip(log).filter(|_| lag > Some(0)) {
-            Some((committed, log)) => time_lag(cluster, partition, committed, log).await?,
-            None => None,
+        let time_lag = match committed.zip(log) {
+            Some((committed, log)) if lag > Some(0) => {
+                time_lag(cluster, partition, committed, log).await?
+            }
+            _ => None,
         };
         let end = log.map(|log| log.high_watermark);
         let owner = owners.get(partition).copied();

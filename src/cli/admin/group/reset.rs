@@ -347,13 +347,7 @@ pub async fn commit(
     group: &str,
     planned: &[PlannedReset],
 ) -> Result<(), CommandError> {
-    let offset = |planned: &PlannedReset| CommittedOffset {
-        topic: planned.current.topic.clone(),
-        partition: planned.current.partition,
-        offset: planned.offset,
-        leader_epoch: LeaderEpoch::NONE,
-    };
-    let offsets: Vec<CommittedOffset> = planned.iter().map(offset).collect();
+    let offsets: Vec<CommittedOffset> = planned.iter().map(to_commit).collect();
     let outcomes = cluster.commit(group, &offsets).await?;
     let refused: Vec<String> = outcomes
         .iter()
@@ -364,6 +358,15 @@ pub async fn commit(
         })
         .collect();
     if refused.is_empty() { Ok(()) } else { Err(CommandError::Failed(refused.join("\n"))) }
+}
+
+fn to_commit(planned: &PlannedReset) -> CommittedOffset {
+    CommittedOffset {
+        topic: planned.current.topic.clone(),
+        partition: planned.current.partition,
+        offset: planned.offset,
+        leader_epoch: LeaderEpoch::NONE,
+    }
 }
 
 /// `current` is the heading of the offsets before the reset.

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use highwater_cli_base::parse_digits;
 use highwater_types::{PartitionIndex, TopicName};
 
 /// A topic, optionally restricted to some of its partitions.
@@ -28,11 +29,8 @@ impl FromStr for TopicScope {
 }
 
 fn indexes(text: &str) -> Result<Vec<PartitionIndex>, String> {
-    let index = |text: &str| {
-        let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse().ok().filter(|_| digits).map(PartitionIndex::new)
-    };
-    let indexes: Option<Vec<PartitionIndex>> = text.split(',').map(index).collect();
+    let indexes: Option<Vec<PartitionIndex>> =
+        text.split(',').map(|index| parse_digits(index).map(PartitionIndex::new)).collect();
     let mut indexes =
         indexes.ok_or_else(|| "expected NAME or NAME:PARTITION,PARTITION".to_owned())?;
     indexes.sort();

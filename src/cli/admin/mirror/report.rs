@@ -9,22 +9,23 @@ use highwater_types::Offset;
 use serde_json::{Value, json};
 
 pub(super) fn json(response: &MirrorResponse) -> Value {
-    let partition = |row: &MirroredPartition| {
-        json!({
-            "topic": row.topic,
-            "partition": row.partition.get(),
-            "state": row.state,
-            "sourceOffset": known(row.source_offset),
-            "destinationOffset": known(row.destination_offset),
-            "lag": lag(row),
-            "error": row.error,
-        })
-    };
     json!({
         "sourceClusterId": response.source_cluster_id,
-        "partitions": Value::from_iter(response.partitions.iter().map(partition)),
+        "partitions": Value::from_iter(response.partitions.iter().map(partition_json)),
         "errors": response.errors,
         "notes": response.notes,
+    })
+}
+
+fn partition_json(row: &MirroredPartition) -> Value {
+    json!({
+        "topic": row.topic,
+        "partition": row.partition.get(),
+        "state": row.state,
+        "sourceOffset": known(row.source_offset),
+        "destinationOffset": known(row.destination_offset),
+        "lag": lag(row),
+        "error": row.error,
     })
 }
 

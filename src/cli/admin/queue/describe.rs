@@ -86,15 +86,6 @@ impl Description {
     }
 
     fn json(&self) -> Value {
-        let member = |member: &ShareGroupMember| {
-            json!({
-                "memberId": member.id,
-                "clientId": member.client_id,
-                "host": member.host,
-                "epoch": member.epoch,
-                "assignment": partitions_json(&member.assignment),
-            })
-        };
         let offset = |ShareOffset { partition, start_offset, lag }: &ShareOffset| {
             json!({
                 "topic": partition.0,
@@ -110,7 +101,7 @@ impl Description {
             "state": self.group.state,
             "groupEpoch": self.group.group_epoch,
             "assignmentEpoch": self.group.assignment_epoch,
-            "members": self.group.members.iter().map(member).collect::<Value>(),
+            "members": self.group.members.iter().map(member_json).collect::<Value>(),
             "offsets": self.offsets.iter().map(offset).collect::<Value>(),
         })
     }
@@ -125,4 +116,14 @@ impl Description {
             .iter()
             .filter(move |member| member.assignment.binary_search(partition).is_ok())
     }
+}
+
+fn member_json(member: &ShareGroupMember) -> Value {
+    json!({
+        "memberId": member.id,
+        "clientId": member.client_id,
+        "host": member.host,
+        "epoch": member.epoch,
+        "assignment": partitions_json(&member.assignment),
+    })
 }

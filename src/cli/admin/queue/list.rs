@@ -10,7 +10,7 @@ use highwater_cli_base::output::table::Table;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::ShareGroupDescription;
 use highwater_types::lag::TotalLag;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::group::lag::share_offsets;
 
@@ -46,16 +46,6 @@ pub(super) async fn list(
         topics.dedup();
         rows.push(Row { group, topics, lag });
     }
-    let json = |Row { group, topics, lag }: &Row| {
-        json!({
-            "group": group.group,
-            "state": group.state,
-            "memberCount": group.members.len(),
-            "lag": lag.records,
-            "lagPartial": lag.is_partial,
-            "topics": topics,
-        })
-    };
     let mut table = Table::new(["group", "state", "members", "lag", "topics"]);
     for Row { group, topics, lag } in &rows {
         let name = group.group.clone();
@@ -68,5 +58,16 @@ pub(super) async fn list(
             topics.join(","),
         ]);
     }
-    Ok(arguments.output.write_list(out, &rows, json, &table)?)
+    Ok(arguments.output.write_list(out, &rows, row_json, &table)?)
+}
+
+fn row_json(Row { group, topics, lag }: &Row) -> Value {
+    json!({
+        "group": group.group,
+        "state": group.state,
+        "memberCount": group.members.len(),
+        "lag": lag.records,
+        "lagPartial": lag.is_partial,
+        "topics": topics,
+    })
 }

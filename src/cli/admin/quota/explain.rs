@@ -8,7 +8,7 @@ use highwater_cli_base::CommandError;
 use highwater_cli_base::output::table::Table;
 use highwater_kafka_client::Route;
 use highwater_security::quota::{Entity, EntityType, Match, QuotaKey, QuotaTable};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{CommonArguments, entity_json, format_value};
 
@@ -42,14 +42,6 @@ pub(super) async fn explain(
     let quotas = cluster.on(Route::Any, async |client| client.describe_quotas(&[], false).await);
     let table = QuotaTable::new(quotas.await?);
     let explained = QuotaKey::ALL.map(|key| (key.name(), arguments.explain(&table, key)));
-    let json = |(key, found): &(&str, Option<Explanation>)| {
-        json!({
-            "key": key,
-            "value": found.as_ref().map(|limit| limit.value),
-            "entity": found.as_ref().map(|limit| entity_json(&limit.entity)),
-            "sharedBy": found.as_ref().map(|limit| limit.shared_by),
-        })
-    };
     let mut table = Table::new(["key", "value", "set for", "shared by"]);
     for (key, found) in &explained {
         let [value, entity, shared_by] = match found {
@@ -62,7 +54,16 @@ pub(super) async fn explain(
         };
         table.push([(*key).to_owned(), value, entity, shared_by]);
     }
-    Ok(arguments.common.output.write_list(out, &explained, json, &table)?)
+    Ok(arguments.common.output.write_list(out, &explained, explanation_json, &table)?)
+}
+
+fn explanation_json((key, found): &(&str, Option<Explanation>)) -> Value {
+    json!({
+        "key": key,
+        "value": found.as_ref().map(|limit| limit.value),
+        "entity": found.as_ref().map(|limit| entity_json(&limit.entity)),
+        "sharedBy": found.as_ref().map(|limit| limit.shared_by),
+    })
 }
 
 impl ExplainArguments {

@@ -99,13 +99,16 @@ pub fn run(command: &QuotaCommand, out: &mut dyn Write) -> Result<(), CommandErr
             QuotaCommand::Delete(arguments) => (delete(arguments).await?, &arguments.common),
             QuotaCommand::Explain(arguments) => return explain::explain(arguments, out).await,
         };
-        let json = |quota: &Quota| json!({ "entity": entity_json(&quota.entity), "key": quota.key, "value": quota.value });
         Ok(common.output.write(
             out,
-            || quotas.iter().map(json).collect(),
+            || quotas.iter().map(quota_json).collect(),
             |out| write_table(out, &quotas),
         )?)
     })
+}
+
+fn quota_json(quota: &Quota) -> Value {
+    json!({ "entity": entity_json(&quota.entity), "key": quota.key, "value": quota.value })
 }
 
 async fn list(arguments: &ListArguments) -> Result<Vec<Quota>, CommandError> {

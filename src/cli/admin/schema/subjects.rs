@@ -67,7 +67,6 @@ pub(super) async fn list(
         }
     };
     let found = || found.as_array().into_iter().flatten();
-    let json = |version: &Value| json!({ "subject": version["subject"], "version": version["version"], "id": version["id"], "type": type_of(version) });
     let text = |out: &mut dyn Write| {
         let mut table = Table::new(["subject", "version", "id", "type"]);
         for version in found() {
@@ -81,7 +80,11 @@ pub(super) async fn list(
         }
         table.write(out)
     };
-    Ok(arguments.shared.output.write(out, || found().map(json).collect(), text)?)
+    Ok(arguments.shared.output.write(out, || found().map(version_json).collect(), text)?)
+}
+
+fn version_json(version: &Value) -> Value {
+    json!({ "subject": version["subject"], "version": version["version"], "id": version["id"], "type": type_of(version) })
 }
 
 /// Asks for each version, because only the registry knows which subject a name stands for.

@@ -51,12 +51,15 @@ pub struct ListArguments {
 
 /// Parses either spelling of a state into its Kafka name.
 fn state(text: &str) -> Result<String, String> {
-    let plain = |name: &str| name.replace('-', "").to_lowercase();
-    let known = STATES.iter().find(|(ours, _)| plain(ours) == plain(text));
+    let known = STATES.iter().find(|(ours, _)| normalized(ours) == normalized(text));
     known.map(|(_, kafkas)| (*kafkas).to_owned()).ok_or_else(|| {
         let names: Vec<&str> = STATES.iter().map(|(ours, _)| *ours).collect();
         format!("expected one of {}", names.join(", "))
     })
+}
+
+fn normalized(name: &str) -> String {
+    name.replace('-', "").to_lowercase()
 }
 
 pub(super) async fn list(

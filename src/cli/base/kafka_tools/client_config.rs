@@ -60,8 +60,7 @@ impl Properties {
     }
 
     pub fn take_parsed<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, Failure> {
-        let parse = |text: String| text.trim().parse().map_err(|_| invalid(key, &text));
-        self.take(key).map(parse).transpose()
+        self.take(key).map(|text| text.trim().parse().map_err(|_| invalid(key, &text))).transpose()
     }
 
     pub fn take_millis(&mut self, key: &str) -> Result<Option<Duration>, Failure> {
@@ -185,10 +184,12 @@ impl ClientConfig {
 
 /// An address without a port would otherwise be retried until the timeout.
 fn check_addresses(list: &str) -> Result<(), Failure> {
-    let has_port =
-        |entry: &str| entry.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     match list.trim_end_matches(',').split(',').map(str::trim).find(|entry| !has_port(entry)) {
         Some(entry) => Err(Failure::Message(format!("Invalid url in bootstrap.servers: {entry}"))),
         None => Ok(()),
     }
+}
+
+fn has_port(entry: &str) -> bool {
+    entry.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }

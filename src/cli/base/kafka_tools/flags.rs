@@ -123,8 +123,8 @@ impl Flags {
     }
 
     pub fn required(&self, name: &str) -> Result<&str, Failure> {
-        let missing = || Failure::usage(format!("Missing required argument \"[{name}]\""));
-        self.value(name)?.ok_or_else(missing)
+        self.value(name)?
+            .ok_or_else(|| Failure::usage(format!("Missing required argument \"[{name}]\"")))
     }
 
     pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
@@ -173,11 +173,11 @@ impl Flags {
 
     /// Fails if `name` is given together with any of `others`.
     pub fn exclude(&self, name: &str, others: &[&str]) -> Result<(), Failure> {
-        match self.among(others).first().filter(|_| self.has(name)) {
-            Some(other) => Err(Failure::usage(format!(
+        match self.among(others).first() {
+            Some(other) if self.has(name) => Err(Failure::usage(format!(
                 "Option \"[{name}]\" can't be used with option \"[{other}]\""
             ))),
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 }
@@ -211,11 +211,14 @@ pub(super) fn write_help(table: &[Flag], out: &mut dyn Write) -> io::Result<()> 
     writeln!(out, "{:<40} Description\n{:<40} -----------", "Option", "------")?;
     for flag in table.iter().chain(COMMON) {
         let Some(help) = flag.help else { continue };
-        let dashed = |name: &str| format!("{}{name}", if name.len() == 1 { "-" } else { "--" });
-        let names: Vec<String> = flag.spellings().map(dashed).collect();
+        let names: Vec<String> = flag.spellings().map(with_dashes).collect();
         writeln!(out, "{:<40} {help}", format!("{} {}", names.join(", "), flag.value))?;
     }
     Ok(())
+}
+
+fn with_dashes(name: &str) -> String {
+    format!("{}{name}", if name.len() == 1 { "-" } else { "--" })
 }
 
 #[cfg(test)]

@@ -41,10 +41,6 @@ impl<const N: usize> Table<N> {
 
     /// Adds a row. An empty field is shown as `-`, and control characters are escaped.
     pub fn push(&mut self, row: [String; N]) {
-        let shown = |field: String| match field.is_empty() {
-            true => "-".to_owned(),
-            false => printable(&field).into_owned(),
-        };
         self.rows.push(row.map(shown));
     }
 
@@ -64,6 +60,13 @@ impl<const N: usize> Table<N> {
             writeln!(out, "{}", line.trim_end())?;
         }
         Ok(())
+    }
+}
+
+fn shown(field: String) -> String {
+    match field.is_empty() {
+        true => "-".to_owned(),
+        false => printable(&field).into_owned(),
     }
 }
 

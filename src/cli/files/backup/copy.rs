@@ -69,7 +69,7 @@ pub(super) fn copy(
             destination.record_progress(&manifest)?;
         }
         keep_recovery_point(&source, &mut manifest);
-        expired = log.filter(|_| manifest.members[index].is_absent());
+        expired = if manifest.members[index].is_absent() { log } else { None };
     }
     manifest.members.retain(|member| !member.is_absent());
     manifest.cleaner_offsets = Some(log_dirs.cleaner_offsets(files)?);

@@ -122,12 +122,15 @@ impl Plan {
 
     /// The number of bytes to copy, not counting small files.
     pub fn bytes(&self) -> u64 {
-        let bytes = |source: &Source| match &source.origin {
-            Origin::Prefix(prefix) => prefix.bytes,
-            Origin::Captured(captured) => captured.len() as u64,
-            Origin::SmallFile(_) => 0,
-        };
-        self.sources.iter().map(bytes).sum()
+        self.sources.iter().map(known_bytes).sum()
+    }
+}
+
+fn known_bytes(source: &Source) -> u64 {
+    match &source.origin {
+        Origin::Prefix(prefix) => prefix.bytes,
+        Origin::Captured(captured) => captured.len() as u64,
+        Origin::SmallFile(_) => 0,
     }
 }
 

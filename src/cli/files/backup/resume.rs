@@ -71,11 +71,8 @@ impl ProgressFile {
         let path = progress_path(archive);
         let Some(bytes) = files.read(&path)? else { return Ok(None) };
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
-        let whole = |line: &[u8]| -> Option<Value> {
-            serde_json::from_slice(line.strip_suffix(b"\n")?).ok()
-        };
         let Some((sources, manifest, len)) = lines.next().and_then(|line| {
-            let (sources, manifest) = plan_from_json(&whole(line)?)?;
+            let (sources, manifest) = plan_from_json(&parse_whole_line(line)?)?;
             Some((sources, manifest, line.len()))
         }) else {
             return Ok(None);
@@ -91,7 +88,7 @@ impl ProgressFile {
             manifest,
         };
         for line in lines {
-            let Some(json) = whole(line) else { break };
+            let Some(json) = parse_whole_line(line) else { break };
             let Some((bytes, members)) = record_from_json(&json) else { break };
             resume.manifest.problems.extend(problems_from_json(&json["problems"]));
             resume.archive_bytes = bytes;
@@ -171,8 +168,21 @@ impl ProgressFile {
     }
 }
 
+fn parse_whole_line(line: &[u8]) -> Option<Value> {
+    serde_json::from_slice(line.strip_suffix(b"\n")?).ok()
+}
+
 fn plan_to_json(plan: &Plan) -> Value {
-    let source = |source: &Source| match &source.origin {
+    let manifest = String::from_utf8(plan.manifest.encode()).unwrap_or_default();
+    json!({
+        "version": VERSION,
+        "manifest": manifest,
+        "sources": plan.sources.iter().map(source_json).collect::<Vec<_>>(),
+    })
+}
+
+fn source_json(source: &Source) -> Value {
+    match &source.origin {
         Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end, .. }) => {
             json!([
                 source.root,
@@ -190,13 +200,7 @@ fn plan_to_json(plan: &Plan) -> Value {
             json!([source.root, source.path, "whole", id.map(|id| id.to_string())])
         }
         Origin::Captured(held) => json!([source.root, source.path, "held", STANDARD.encode(held)]),
-    };
-    let manifest = String::from_utf8(plan.manifest.encode()).unwrap_or_default();
-    json!({
-        "version": VERSION,
-        "manifest": manifest,
-        "sources": plan.sources.iter().map(source).collect::<Vec<_>>(),
-    })
+    }
 }
 
 fn plan_from_json(json: &Value) -> Option<(Vec<Source>, Manifest)> {

@@ -23,8 +23,8 @@ impl<'a> SharedVolume<'a> {
         configured_floor_bytes: u64,
     ) -> Option<Self> {
         let (device, _) = files.file_id(directory)?;
-        let is_on_device = |path: &&PathBuf| files.file_id(path).is_some_and(|id| id.0 == device);
-        let log_dir = log_dirs.iter().find(is_on_device)?;
+        let log_dir =
+            log_dirs.iter().find(|path| files.file_id(path).is_some_and(|id| id.0 == device))?;
         Some(Self { files, log_dir, configured_floor_bytes })
     }
 

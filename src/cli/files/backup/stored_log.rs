@@ -68,13 +68,9 @@ pub(super) struct OpenTransaction {
 
 impl<'a> RestoredLog<'a> {
     pub fn find(files: &'a dyn FileSystem, directory: &Path) -> io::Result<Self> {
-        let base = |name: &str| {
-            let base: i64 = name.strip_suffix(".log")?.parse().ok()?;
-            (base >= 0).then_some(Offset::new(base))
-        };
         let entries = files.list(directory)?;
         let mut segments: Vec<Offset> =
-            entries.iter().filter_map(|entry| base(&entry.name)).collect();
+            entries.iter().filter_map(|entry| segment_base_offset(&entry.name)).collect();
         segments.sort();
         Ok(Self { files, directory: directory.to_owned(), segments })
     }
@@ -241,6 +237,11 @@ impl<'a> RestoredLog<'a> {
     fn open(&self, base: Offset, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.files.open(&self.path(base), mode)
     }
+}
+
+fn segment_base_offset(name: &str) -> Option<Offset> {
+    let base: i64 = name.strip_suffix(".log")?.parse().ok()?;
+    (base >= 0).then_some(Offset::new(base))
 }
 
 /// Visits the key and value of each readable record in a batch. Control batches are skipped.

@@ -136,32 +136,19 @@ impl Report {
                 "delegationTokens": found.tokens, "tieredTopics": found.tiered_topics,
             })
         });
-        let directory = |found: &DirectorySummary| {
-            json!({
-                "path": found.path, "directoryId": found.id.map(|id| id.to_string()), "stop": found.last_shutdown,
-                "partitions": found.partitions,
-            })
-        };
-        let group = |group: &GroupSummary| {
-            json!({
-                "name": group.name, "type": group.group_type, "state": group.state,
-                "members": group.members, "offsets": group.offsets,
-            })
-        };
-        let transaction = |open: &TransactionSummary| json!({ "id": open.id, "state": open.state });
         let all: Value = json!({
             "served": self.verdict().is_ok(),
             "metadata": metadata,
-            "directories": self.directories.iter().map(directory).collect::<Vec<_>>(),
+            "directories": self.directories.iter().map(directory_json).collect::<Vec<_>>(),
             "partitions": self.opened.partitions,
             "offsets": self.opened.offsets,
             "bytes": self.opened.bytes,
             "remoteBytes": self.opened.remote_bytes,
-            "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
+            "groups": self.groups.iter().map(group_json).collect::<Vec<_>>(),
             "twoPhaseTransactions": self.two_phase_transactions,
             "delayAndScheduleTopics": self.timed_topics,
             "mirroredTopics": self.read_only_topics,
-            "openTransactions": self.transactions.iter().map(transaction).collect::<Vec<_>>(),
+            "openTransactions": self.transactions.iter().map(transaction_json).collect::<Vec<_>>(),
             "refusals": self.refusals,
             "notServed": self.failures,
             "losses": self.damage,
@@ -308,6 +295,24 @@ impl Report {
         writeln!(out)?;
         table.write(out)
     }
+}
+
+fn transaction_json(open: &TransactionSummary) -> Value {
+    json!({ "id": open.id, "state": open.state })
+}
+
+fn group_json(group: &GroupSummary) -> Value {
+    json!({
+        "name": group.name, "type": group.group_type, "state": group.state,
+        "members": group.members, "offsets": group.offsets,
+    })
+}
+
+fn directory_json(found: &DirectorySummary) -> Value {
+    json!({
+        "path": found.path, "directoryId": found.id.map(|id| id.to_string()), "stop": found.last_shutdown,
+        "partitions": found.partitions,
+    })
 }
 
 fn write_list(out: &mut dyn Write, heading: &str, items: &[String]) -> io::Result<()> {

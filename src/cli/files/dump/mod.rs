@@ -109,13 +109,20 @@ impl OffsetRange {
 }
 
 fn parse_offset_range(text: &str) -> Result<OffsetRange, String> {
-    let number = |text: &str| text.parse().ok().filter(|offset| *offset >= 0).map(Offset::new);
     let range = match text.split_once("..") {
-        Some((from, "")) => number(from).map(|from| OffsetRange { from, to: OffsetRange::ALL.to }),
-        Some((from, to)) => number(from).zip(number(to)).map(|(from, to)| OffsetRange { from, to }),
-        None => number(text).map(|from| OffsetRange { from, to: from.plus(1) }),
+        Some((from, "")) => {
+            parse_offset(from).map(|from| OffsetRange { from, to: OffsetRange::ALL.to })
+        }
+        Some((from, to)) => {
+            parse_offset(from).zip(parse_offset(to)).map(|(from, to)| OffsetRange { from, to })
+        }
+        None => parse_offset(text).map(|from| OffsetRange { from, to: from.plus(1) }),
     };
     range.ok_or_else(|| "expected FROM..TO, FROM.. or one offset, such as 100..200".to_owned())
+}
+
+fn parse_offset(text: &str) -> Option<Offset> {
+    text.parse().ok().filter(|offset| *offset >= 0).map(Offset::new)
 }
 
 pub fn run(arguments: &DumpArguments, out: &mut dyn Write) -> Result<(), CommandError> {

@@ -72,8 +72,9 @@ fn collect_directory(
     depth: usize,
     found: &mut Vec<DumpFile>,
 ) -> Result<(), CommandError> {
-    let unreadable = |e| CommandError::Failed(format!("cannot read {}: {e}", directory.display()));
-    let mut entries = files.list(directory).map_err(unreadable)?;
+    let mut entries = files
+        .list(directory)
+        .map_err(|e| CommandError::Failed(format!("cannot read {}: {e}", directory.display())))?;
     entries.sort_by(|a, b| {
         (a.kind == EntryKind::Directory, &a.name).cmp(&(b.kind == EntryKind::Directory, &b.name))
     });

@@ -88,27 +88,29 @@ fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String> {
 
 fn producers(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     let producers = producer_snapshot::decode(bytes).map_err(|e| e.to_string())?;
-    let entry = |producer: &producer_snapshot::ProducerEntry| {
-        let transaction = producer.transaction_first_offset.map(|offset| offset.get());
-        Entry::new("producer")
-            .with("producerId", producer.producer_id.get())
-            .with("producerEpoch", producer.producer_epoch.get())
-            .with("lastSequence", producer.last_sequence)
-            .with("lastOffset", producer.last_offset.get())
-            .with("offsetDelta", producer.offset_delta)
-            .time("timestamp", producer.timestamp)
-            .with_non_default("coordinatorEpoch", producer.coordinator_epoch, -1)
-            .with_non_default("transactionFirstOffset", transaction, None::<i64>)
-    };
-    Ok(producers.iter().map(entry).collect())
+    Ok(producers.iter().map(producer_entry).collect())
+}
+
+fn producer_entry(producer: &producer_snapshot::ProducerEntry) -> Entry {
+    let transaction = producer.transaction_first_offset.map(|offset| offset.get());
+    Entry::new("producer")
+        .with("producerId", producer.producer_id.get())
+        .with("producerEpoch", producer.producer_epoch.get())
+        .with("lastSequence", producer.last_sequence)
+        .with("lastOffset", producer.last_offset.get())
+        .with("offsetDelta", producer.offset_delta)
+        .time("timestamp", producer.timestamp)
+        .with_non_default("coordinatorEpoch", producer.coordinator_epoch, -1)
+        .with_non_default("transactionFirstOffset", transaction, None::<i64>)
 }
 
 fn epochs(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     let epochs = leader_epochs::decode(bytes).map_err(|e| e.to_string())?;
-    let entry = |epoch: &leader_epochs::EpochStart| {
-        Entry::new("epoch").with("epoch", epoch.epoch.get()).with("startOffset", epoch.start.get())
-    };
-    Ok(epochs.iter().map(entry).collect())
+    Ok(epochs.iter().map(epoch_entry).collect())
+}
+
+fn epoch_entry(epoch: &leader_epochs::EpochStart) -> Entry {
+    Entry::new("epoch").with("epoch", epoch.epoch.get()).with("startOffset", epoch.start.get())
 }
 
 fn offsets(bytes: &[u8]) -> Result<Vec<Entry>, String> {

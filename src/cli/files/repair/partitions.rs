@@ -78,12 +78,10 @@ impl Repair<'_> {
     /// Replays the journals, then starts a broker on an overlay to find out which logs exist and
     /// which are missing.
     fn list_logs(&mut self) -> Result<Logs, CommandError> {
-        let refused =
-            |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
         let files = Arc::new(Overlay::with_locks_held(Arc::clone(&self.files)));
         let env = Env { files, ..self.env.clone() };
         let preflight = self.arguments.node.preflight(&env, self.settings.clone());
-        let preflight = preflight.map_err(refused)?;
+        let preflight = preflight.map_err(startup_failure)?;
         // What the journal can restore is no damage, and it must not be replayed after a repair.
         for directory in preflight.directories() {
             let Err(error) = preflight.replay_journal(&self.files, directory) else { continue };
@@ -91,7 +89,7 @@ impl Repair<'_> {
                 OpenDirectoryError::Io { source, .. } => JournalDamage::of(source).cloned(),
                 _ => None,
             };
-            let damage = damage.ok_or_else(|| refused(error.into()))?;
+            let damage = damage.ok_or_else(|| startup_failure(error.into()))?;
             self.repair_journal(&preflight, directory, &damage)?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -110,7 +108,7 @@ impl Repair<'_> {
                 listed
             });
         highwater_env::shut_down_in_background(runtime);
-        listed.map_err(refused)
+        listed.map_err(startup_failure)
     }
 
     /// A dry run salvages on its overlay, so that it can show what the logs would lose.
@@ -380,4 +378,8 @@ impl Repair<'_> {
             (true, false) => self.print_line("  not repaired: use --recreate"),
         }
     }
+}
+
+fn startup_failure(error: StartError) -> CommandError {
+    CommandError::Failed(format!("startup would fail: {error}"))
 }

@@ -90,30 +90,34 @@ impl Decisions {
     }
 
     pub(super) fn lines(&self) -> BTreeSet<String> {
-        let line = |(key, decision): (&Key, &Decision)| {
-            let Key { producer, first_offset, .. } = key;
-            let ended = |outcome| match outcome {
-                TransactionResult::Commit => "committed",
-                TransactionResult::Abort => "aborted",
-            };
-            let fate = match *decision {
-                Decision::Recorded(outcome) => {
-                    format!("is {}, as __transaction_state shows", ended(outcome))
-                }
-                Decision::Pending => "is left to its coordinator".to_owned(),
-                Decision::Chosen(outcome) => format!("is {}, as requested", ended(outcome)),
-                Decision::LeftUndecided => "ends with that producer's next marker".to_owned(),
-                Decision::NoOffset => "has no lost offset left for its marker, and would get the \
+        self.0.iter().map(describe_decision).collect()
+    }
+}
+
+fn describe_decision((key, decision): (&Key, &Decision)) -> String {
+    let Key { producer, first_offset, .. } = key;
+    let fate = match *decision {
+        Decision::Recorded(outcome) => {
+            format!("is {}, as __transaction_state shows", past_tense(outcome))
+        }
+        Decision::Pending => "is left to its coordinator".to_owned(),
+        Decision::Chosen(outcome) => format!("is {}, as requested", past_tense(outcome)),
+        Decision::LeftUndecided => "ends with that producer's next marker".to_owned(),
+        Decision::NoOffset => "has no lost offset left for its marker, and would get the \
                                        opposite outcome: pass --leave-undecided to accept that"
-                    .to_owned(),
-                Decision::NeedsChoice => format!(
-                    "may have lost its marker, and its outcome is unknown: pass --commit \
+            .to_owned(),
+        Decision::NeedsChoice => format!(
+            "may have lost its marker, and its outcome is unknown: pass --commit \
                      {producer}, --abort {producer} or --leave-undecided"
-                ),
-            };
-            format!("the transaction of producer {producer} from offset {first_offset} {fate}")
-        };
-        self.0.iter().map(line).collect()
+        ),
+    };
+    format!("the transaction of producer {producer} from offset {first_offset} {fate}")
+}
+
+fn past_tense(outcome: TransactionResult) -> &'static str {
+    match outcome {
+        TransactionResult::Commit => "committed",
+        TransactionResult::Abort => "aborted",
     }
 }
 

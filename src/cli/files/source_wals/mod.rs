@@ -150,17 +150,13 @@ impl ReadWal {
     /// True if the `other` reading of a log has no hole, reaches as far, and lacks less. It may be
     /// shorter if the log has been with another broker between the two summaries.
     fn is_improved_by(&self, log: LogId, (other, states): &Reading) -> bool {
-        let end_of = |losses: &[Loss]| {
-            let doubt = losses.last().filter(|loss| loss.is_at_end());
-            doubt.map_or(Offset::new(i64::MAX), Loss::start)
-        };
         let own = self.salvaged.losses.get(&log).map_or(&[][..], Vec::as_slice);
         let others = other.losses.get(&log).map_or(&[][..], Vec::as_slice);
         let is_whole = others.iter().all(Loss::is_at_end)
             && states.get(&log).is_none_or(|state| state.lost_segments().next().is_none());
-        let lacks_more =
-            self.rebuilt.contains_key(&log) || own.iter().any(|loss| loss.start() < end_of(others));
-        is_whole && end_of(others) >= end_of(own) && lacks_more
+        let lacks_more = self.rebuilt.contains_key(&log)
+            || own.iter().any(|loss| loss.start() < certain_end(others));
+        is_whole && certain_end(others) >= certain_end(own) && lacks_more
     }
 
     /// Visits the sections of the logs, without what is lost. They name the `replacements`. Blocks.
@@ -279,6 +275,11 @@ impl ReadWal {
         }));
         lines
     }
+}
+
+fn certain_end(losses: &[Loss]) -> Offset {
+    let doubt = losses.last().filter(|loss| loss.is_at_end());
+    doubt.map_or(Offset::new(i64::MAX), Loss::start)
 }
 
 impl FoundState {

@@ -96,9 +96,12 @@ fn run_for_quotas(
 ) -> Result<(), Failure> {
     let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
     let users = selection.users();
-    let credentials = changes.as_deref().filter(|_| users.is_some()).map(scram::parse);
-    let credentials = credentials.transpose()?.flatten();
-    if let Some(changes) = credentials.as_deref().filter(|_| flags.has("zookeeper"))
+    let credentials = match changes.as_deref() {
+        Some(changes) if users.is_some() => scram::parse(changes)?,
+        _ => None,
+    };
+    if let Some(changes) = credentials.as_deref()
+        && flags.has("zookeeper")
         && scram::create_at_start(users.flatten(), changes, out)?
     {
         return Ok(());
@@ -152,16 +155,17 @@ fn parse_configs(list: &str) -> Result<BTreeMap<String, String>, Failure> {
         in_brackets = character == '[' || in_brackets && character != ']';
         character == ',' && !in_brackets
     });
-    let parse = |pair: &str| {
-        let (name, value) = pair.split_once('=')?;
-        Some((name.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
-    };
-    pairs.map(parse).collect::<Option<_>>().ok_or_else(|| {
+    pairs.map(parse_pair).collect::<Option<_>>().ok_or_else(|| {
         message(
             "requirement failed: Invalid entity config: all configs to be added must be \
              in the format \"key=val\".",
         )
     })
+}
+
+fn parse_pair(pair: &str) -> Option<(String, String)> {
+    let (name, value) = pair.split_once('=')?;
+    Some((name.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
 }
 
 async fn alter(
@@ -208,7 +212,9 @@ async fn describe(
         let exists = resources.contains(&resource)
             || may_be_configured
                 && (flags.has("all") || !shown(flags, cluster, resource).await?.is_empty());
-        if let Some((kind, name)) = entity::label(resource).filter(|_| !exists) {
+        if let Some((kind, name)) = entity::label(resource)
+            && !exists
+        {
             return Ok(writeln!(
                 out,
                 "The {kind} '{name}' doesn't exist and doesn't have dynamic config."
@@ -274,15 +280,16 @@ async fn shown(
 }
 
 fn line(config: &ConfigEntry) -> String {
-    let pair = |name: &str, value: &Option<String>| {
-        format!("{name}={}", value.as_deref().unwrap_or("null"))
-    };
     let synonyms = config.synonyms.iter();
     let synonyms: Vec<String> = synonyms
-        .map(|(name, value, source)| format!("{}:{}", source.name(), pair(name, value)))
+        .map(|(name, value, source)| format!("{}:{}", source.name(), format_pair(name, value)))
         .collect();
-    let pair = pair(&config.name, &config.value);
+    let pair = format_pair(&config.name, &config.value);
     format!("{pair} sensitive={} synonyms={{{}}}", config.sensitive, synonyms.join(", "))
+}
+
+fn format_pair(name: &str, value: &Option<String>) -> String {
+    format!("{name}={}", value.as_deref().unwrap_or("null"))
 }
 
 fn report(exception: &Exception, arguments: &[String], _: &mut dyn Write) -> io::Result<ExitCode> {

@@ -180,14 +180,15 @@ impl Selection {
 
 /// `quotas` is not empty, and all have the same entity.
 fn line(quotas: &[Quota]) -> String {
-    let part = |(entity_type, name): (&str, Option<&str>)| {
-        let kind = if entity_type == "user" { "user-principal" } else { entity_type };
-        name.map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
-    };
-    let entity: Vec<_> = quotas[0].entity.parts().map(part).collect();
+    let entity: Vec<_> = quotas[0].entity.parts().map(describe_part).collect();
     let values: Vec<_> =
         quotas.iter().map(|quota| format!("{}={}", quota.key, java_double(quota.value))).collect();
     format!("Quota configs for {} are {}", entity.join(", "), values.join(", "))
+}
+
+fn describe_part((entity_type, name): (&str, Option<&str>)) -> String {
+    let kind = if entity_type == "user" { "user-principal" } else { entity_type };
+    name.map_or_else(|| format!("the default {kind}"), |name| format!("{kind} '{name}'"))
 }
 
 /// Formats like Java's `Double.toString`.

@@ -14,13 +14,11 @@ use crate::serve::container::create_users_at_start;
 
 /// Returns the changes of credentials, or `None` if `changes` has none.
 pub(super) fn parse(changes: &[ConfigChange]) -> Result<Option<Vec<CredentialChange>>, Failure> {
-    let find =
-        |name: &str| ScramMechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name);
     let credentials = changes.iter().filter_map(|change| match change {
         ConfigChange::Set(name, value) => {
-            Some(password(find(name)?, value).map(CredentialChange::Set))
+            Some(password(mechanism_named(name)?, value).map(CredentialChange::Set))
         }
-        ConfigChange::Delete(name) => Some(Ok(CredentialChange::Delete(find(name)?))),
+        ConfigChange::Delete(name) => Some(Ok(CredentialChange::Delete(mechanism_named(name)?))),
         ConfigChange::Append(..) | ConfigChange::Subtract(..) => None,
     });
     let credentials = credentials.collect::<Result<Vec<_>, _>>()?;
@@ -30,6 +28,10 @@ pub(super) fn parse(changes: &[ConfigChange]) -> Result<Option<Vec<CredentialCha
         ));
     }
     Ok(Some(credentials).filter(|credentials| !credentials.is_empty()))
+}
+
+fn mechanism_named(name: &str) -> Option<ScramMechanism> {
+    ScramMechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
 }
 
 /// Parses `[iterations=N,]password=PASSWORD`. Unlike Kafka's, the error does not quote it.

@@ -114,11 +114,12 @@ fn target(flags: &Flags) -> Result<TargetArguments, Failure> {
 }
 
 pub(super) fn scopes(flags: &Flags) -> Result<Vec<TopicScope>, Failure> {
-    let parse = |text: &str| {
-        text.parse::<TopicScope>()
-            .map_err(|cause| Failure::usage(format!("Invalid topic arg '{text}': {cause}")))
-    };
-    flags.values("topic").into_iter().map(parse).collect()
+    flags.values("topic").into_iter().map(parse_scope).collect()
+}
+
+fn parse_scope(text: &str) -> Result<TopicScope, Failure> {
+    text.parse::<TopicScope>()
+        .map_err(|cause| Failure::usage(format!("Invalid topic arg '{text}': {cause}")))
 }
 
 /// The state of the group if it has members.

@@ -87,12 +87,15 @@ fn write_partition(
     partition: &PartitionDescription,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let ids = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let PartitionDescription { index, leader, replicas, isr, .. } = partition;
     let leader = if *leader < 0 { "none".to_owned() } else { leader.to_string() };
     // Metadata responses lack the eligible leader replicas, but a full ISR leaves none.
     let eligible = if isr.len() == replicas.len() { "" } else { "N/A" };
     write!(out, "\tTopic: {topic}\tPartition: {index}\tLeader: {leader}")?;
-    write!(out, "\tReplicas: {}\tIsr: {}", ids(replicas), ids(isr))?;
+    write!(out, "\tReplicas: {}\tIsr: {}", format_ids(replicas), format_ids(isr))?;
     writeln!(out, "\tElr: {eligible}\tLastKnownElr: {eligible}")
+}
+
+fn format_ids(nodes: &[i32]) -> String {
+    nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

@@ -41,8 +41,9 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     }
     let workload = workload(flags, &mut properties)?;
     properties.set("bootstrap.servers", flags.value("bootstrap-server")?);
-    let missing = || Failure::usage("--bootstrap-server or bootstrap.servers must be specified");
-    let bootstrap = properties.take("bootstrap.servers").ok_or_else(missing)?;
+    let bootstrap = properties.take("bootstrap.servers").ok_or_else(|| {
+        Failure::usage("--bootstrap-server or bootstrap.servers must be specified")
+    })?;
     let config = ClientConfig::take_for(&bootstrap, &mut properties, "perf-producer-client")?;
     properties.finish()?;
     for (old, new) in RENAMED.into_iter().filter(|(old, _)| flags.has_spelling(old)) {

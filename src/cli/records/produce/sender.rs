@@ -77,9 +77,6 @@ pub(crate) struct Sender<'a> {
 /// Stays silent if the caller may not describe the topic's configs.
 async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceArguments) {
     let topic = arguments.topic.as_str();
-    let is_schedule_mode = |entry: &ConfigEntry| {
-        entry.name == DELIVERY_MODE && entry.value.as_deref() == Some("schedule")
-    };
     if arguments.headers.iter().any(|(name, _)| name.starts_with("x-deliver-"))
         && let Ok(configs) = cluster.describe_configs(ConfigResource::Topic(topic)).await
         && !configs.iter().any(is_schedule_mode)
@@ -88,6 +85,10 @@ async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceA
             "warning: {topic} is not a schedule topic, so x-deliver-* headers have no effect"
         ));
     }
+}
+
+fn is_schedule_mode(entry: &ConfigEntry) -> bool {
+    entry.name == DELIVERY_MODE && entry.value.as_deref() == Some("schedule")
 }
 
 impl<'a> Sender<'a> {

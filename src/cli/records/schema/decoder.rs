@@ -164,7 +164,9 @@ async fn render<'a>(
     format: PayloadFormat,
 ) -> Result<Option<Rendering<'a>>, CommandError> {
     let bytes = bytes_of(record, part).unwrap_or_default();
-    if let Some(topic) = InternalTopic::named(topic).filter(|_| format == PayloadFormat::Readable) {
+    if let Some(topic) = InternalTopic::named(topic)
+        && format == PayloadFormat::Readable
+    {
         let json = topic.show(record.key.as_deref(), (part == RecordPart::Value).then_some(bytes));
         return Ok(Some(json.map(|json| (Rendered::new(Encoding::Internal, json), None))));
     }

@@ -181,11 +181,12 @@ impl Schemas {
             return Ok(Err(format!("Schema {guid} not found")));
         };
         // The same GUID can refer to other schemas in another context.
-        let numbers = ids.iter().filter(|_| ids.len() > 1).map(|(number, _)| *number);
-        for number in BTreeSet::from_iter(numbers) {
-            let found = self.fetch_id(number, &self.query_of(wanted)).await?;
-            if found.as_ref().is_ok_and(|(_, schema)| schema["guid"] == guid.to_string()) {
-                return Ok(found);
+        if ids.len() > 1 {
+            for number in BTreeSet::from_iter(ids.iter().map(|(number, _)| *number)) {
+                let found = self.fetch_id(number, &self.query_of(wanted)).await?;
+                if found.as_ref().is_ok_and(|(_, schema)| schema["guid"] == guid.to_string()) {
+                    return Ok(found);
+                }
             }
         }
         self.fetch_id(first, &format!("subject={}", escape(&format!(":{context}:")))).await

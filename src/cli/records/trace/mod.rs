@@ -138,22 +138,23 @@ impl Trace {
 
     fn to_json(&self) -> Value {
         let Location { topic, partition, .. } = &self.at;
-        let group = |outcome: &InGroup| {
-            json!({
-                "group": outcome.group,
-                "type": outcome.kind,
-                "state": outcome.state,
-                "deliveryCount": outcome.delivery_count,
-                "reason": outcome.reason,
-                "deadLetter": outcome.dead_letter.as_ref().map(Location::to_json),
-            })
-        };
         json!({
             "record": self.record.as_ref().ok().map(|record| record::json::encode(topic, *partition, record)),
             "unavailable": self.record.as_ref().err(),
             "origin": self.origin().map(|(_, source)| source.to_json()),
             "schedule": self.schedule.as_ref().map(schedule_json),
-            "groups": self.groups.iter().map(group).collect::<Value>(),
+            "groups": self.groups.iter().map(group_json).collect::<Value>(),
         })
     }
+}
+
+fn group_json(outcome: &InGroup) -> Value {
+    json!({
+        "group": outcome.group,
+        "type": outcome.kind,
+        "state": outcome.state,
+        "deliveryCount": outcome.delivery_count,
+        "reason": outcome.reason,
+        "deadLetter": outcome.dead_letter.as_ref().map(Location::to_json),
+    })
 }

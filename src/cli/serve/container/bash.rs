@@ -74,9 +74,6 @@ pub(super) struct Report {
 impl Report {
     /// `inherited` are the variables with which the script began.
     pub(super) fn parse(bytes: &[u8], inherited: &BTreeMap<String, String>) -> Self {
-        let is_for_broker = |name: &str| {
-            name.starts_with("KAFKA_") || name.starts_with("HIGHWATER_") || has_jvm_options(name)
-        };
         let mut report = Self::default();
         for entry in String::from_utf8_lossy(bytes).split('\0') {
             if !entry.starts_with("sed ") {
@@ -95,6 +92,10 @@ impl Report {
         }
         report
     }
+}
+
+fn is_for_broker(name: &str) -> bool {
+    name.starts_with("KAFKA_") || name.starts_with("HIGHWATER_") || has_jvm_options(name)
 }
 
 pub(super) struct Bash<'a> {

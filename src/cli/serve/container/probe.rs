@@ -174,9 +174,9 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
     let address = match broker {
         OwnBroker::Starting => return Err(CommandError::Failed("the broker is starting".into())),
         OwnBroker::Secure(address) => {
-            let failed =
-                |error| CommandError::Failed(format!("cannot connect to {address}: {error}"));
-            return TcpStream::connect(&address).map(drop).map_err(failed);
+            return TcpStream::connect(&address).map(drop).map_err(|error| {
+                CommandError::Failed(format!("cannot connect to {address}: {error}"))
+            });
         }
         OwnBroker::Plaintext(address) => address,
         OwnBroker::Unknown => DEFAULT_ADDRESS.to_owned(),

@@ -49,7 +49,7 @@ impl Siblings {
         let is_zookeeper =
             |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
         let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
-        let replicas = replicas(loaded, topics).filter(|_| has_zookeeper);
+        let replicas = if has_zookeeper { replicas(loaded, topics) } else { None };
         let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
         if let Some(evidence) = self.other_controller(loaded).or(replicas) {
             return Err(CommandError::Usage(format!(
@@ -98,12 +98,15 @@ fn is_other_node(layers: Layers<'_>, controller: &str) -> bool {
     let own_controllers = Vec::from_iter(own_controllers.map(|(_, address)| *address));
     let has_other_port = !own_controllers.is_empty()
         && own_controllers.iter().all(|address| port_of(address) != port_of(controller));
-    let is_name = |host: &str| !is_loopback(host) && !matches!(host, "" | "0.0.0.0" | "::");
     let host = host_of(controller);
-    let has_other_host = is_name(host)
-        && own_controllers.iter().any(|address| is_name(host_of(address)))
+    let has_other_host = is_specific_host(host)
+        && own_controllers.iter().any(|address| is_specific_host(host_of(address)))
         && own.iter().all(|(_, address)| !host_of(address).eq_ignore_ascii_case(host));
     has_other_port || has_other_host
+}
+
+fn is_specific_host(host: &str) -> bool {
+    !is_loopback(host) && !matches!(host, "" | "0.0.0.0" | "::")
 }
 
 fn port_of(address: &str) -> Option<&str> {

@@ -89,11 +89,12 @@ pub(super) fn has_jvm_options(name: &str) -> bool {
 fn unused_jvm_options(text: &str) -> BTreeSet<(&'static str, &'static str)> {
     let words = text.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     let options = words.filter(|word| word.starts_with('-') && !word.contains(JAAS_PROPERTY));
-    let explain = |option: &str| {
-        let known = JVM_OPTIONS.into_iter().find(|(start, _)| option.starts_with(start));
-        known.unwrap_or(("a JVM option", "there is no JVM, and only the JAAS file is read"))
-    };
-    options.map(explain).collect()
+    options.map(explain_jvm_option).collect()
+}
+
+fn explain_jvm_option(option: &str) -> (&'static str, &'static str) {
+    let known = JVM_OPTIONS.into_iter().find(|(start, _)| option.starts_with(start));
+    known.unwrap_or(("a JVM option", "there is no JVM, and only the JAAS file is read"))
 }
 
 /// An underscore in a variable stands for a dot, also within the name of a listener.

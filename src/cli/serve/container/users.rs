@@ -43,12 +43,11 @@ impl BitnamiUsers {
         root: &Path,
         variables: &mut Variables,
     ) -> Result<Self, CommandError> {
-        let is_jaas = |name: &str| name.starts_with("KAFKA_CFG_") && name.ends_with("_JAAS_CONFIG");
         let has_jaas_file = find_jaas_file(files, root, variables);
         Ok(Self {
             clients: take_clients(variables)?,
             inter_broker: take_inter_broker(variables),
-            has_jaas: has_jaas_file || variables.iter().any(|(name, _)| is_jaas(name)),
+            has_jaas: has_jaas_file || variables.iter().any(|(name, _)| is_jaas_variable(name)),
         })
     }
 
@@ -96,6 +95,10 @@ impl BitnamiUsers {
         };
         self.clients.iter().chain(inter_broker).map(write).collect()
     }
+}
+
+fn is_jaas_variable(name: &str) -> bool {
+    name.starts_with("KAFKA_CFG_") && name.ends_with("_JAAS_CONFIG")
 }
 
 fn take_clients(variables: &mut Variables) -> Result<Vec<User>, CommandError> {
@@ -152,12 +155,15 @@ fn is_inter_broker(layers: Layers<'_>, listener: &Listener) -> bool {
 
 /// Of two users with one name, the last applies.
 fn plain_module(users: &[&User]) -> String {
-    let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
     let option = |user: &&User| {
         format!(" {}={}", quoted(&format!("user_{}", user.name)), quoted(&user.password))
     };
     let options: String = users.iter().map(option).collect();
     format!("org.apache.kafka.common.security.plain.PlainLoginModule required{options};")
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 /// Makes `kafka_jaas.conf` the default JAAS file, unless a JVM option names another. Returns
@@ -166,7 +172,9 @@ fn find_jaas_file(files: &dyn FileSystem, root: &Path, variables: &mut Variables
     let found = find_for_bitnami(files, &bitnami_dirs(root, variables), "kafka_jaas.conf");
     let is_named =
         variables.iter().any(|(_, text)| text.contains("-Djava.security.auth.login.config="));
-    if let Some(path) = found.as_ref().filter(|_| !is_named) {
+    if let Some(path) = found.as_ref()
+        && !is_named
+    {
         variables.set_default("HIGHWATER_JAAS_FILE", path.display().to_string());
     }
     found.is_some()

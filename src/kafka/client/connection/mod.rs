@@ -417,7 +417,9 @@ impl Connection {
         }
         // With TLS 1.3, the broker's verdict on a client certificate takes the place of the first
         // response.
-        if let Some(source) = tls_failure(&source).filter(|_| self.versions.is_empty()) {
+        if let Some(source) = tls_failure(&source)
+            && self.versions.is_empty()
+        {
             return ClientError::Connect { address, source };
         }
         match source.kind() {

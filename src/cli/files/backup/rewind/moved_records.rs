@@ -86,7 +86,9 @@ impl MovedRecords {
             if is_past_end && (is_fired || watches_letters) {
                 // The archive's manifest already reports a damaged batch.
                 let _ = for_each_record(batch, |_, record| {
-                    if let Some(origin) = Provenance::of(record).filter(|_| is_fired) {
+                    if let Some(origin) = Provenance::of(record)
+                        && is_fired
+                    {
                         self.count_firing(&origin, at);
                     }
                     if let Some(origin) = LetterOrigin::of_copy(record) {

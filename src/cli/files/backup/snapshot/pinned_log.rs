@@ -293,7 +293,7 @@ impl Listing {
 fn parse_base_offset(name: &str, suffix: &str) -> Option<Offset> {
     let stem = name.strip_suffix(suffix)?;
     let is_offset = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
-    stem.parse().ok().filter(|_| is_offset).map(Offset::new)
+    if is_offset { stem.parse().ok().map(Offset::new) } else { None }
 }
 
 /// Whether the error means that the directory does not exist.

@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use highwater_cli_base::datetime::{ago, parse_duration, parse_timestamp};
+use highwater_cli_base::parse_digits;
 use highwater_env::{Clock, SystemClock};
 use highwater_types::Timestamp;
 
@@ -57,16 +58,18 @@ impl FromStr for StartPosition {
             _ => {}
         }
         let parsed = if let Some(time) = text.strip_prefix('@') {
-            number(time)
+            parse_digits(time)
                 .map(|millis| Self::Time(Timestamp::new(millis)))
                 .or_else(|| time_or_age(time))
         } else if let Some(count) = text.strip_prefix('-') {
-            number(count).map(Self::Last)
+            parse_digits(count).map(Self::Last)
         } else {
-            number(text).map(Self::Offset).or_else(|| time_or_age(text))
+            parse_digits(text).map(Self::Offset).or_else(|| time_or_age(text))
         };
         let position = parsed.ok_or(EXPECTED)?;
-        if let (Self::Time(time), Some(_)) = (position, text.strip_prefix('@').and_then(number)) {
+        if let (Self::Time(time), Some(_)) =
+            (position, text.strip_prefix('@').and_then(parse_digits::<i64>))
+        {
             time.check_unit(SystemClock::default().wall()).map_err(|error| error.to_string())?;
         }
         Ok(position)
@@ -78,11 +81,6 @@ fn time_or_age(text: &str) -> Option<StartPosition> {
         .map(StartPosition::Time)
         .or_else(|_| parse_duration(text).map(StartPosition::Age))
         .ok()
-}
-
-/// Parses digits only, without a sign or whitespace.
-fn number(text: &str) -> Option<i64> {
-    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 #[cfg(test)]

@@ -228,7 +228,8 @@ impl<'a> TruncationFinder<'a> {
         let follows = self.score == self.best.score
             && self.later == self.best.later
             && !self.follows_doubtful_marker;
-        if let Some(ongoing) = self.ongoing_that_may_end(batch).filter(|_| time == Timestamp::NONE)
+        if let Some(ongoing) = self.ongoing_that_may_end(batch)
+            && time == Timestamp::NONE
         {
             self.follows_doubtful_marker = true;
             if follows && ongoing.version != TransactionVersion::V2 {
