@@ -1,19 +1,23 @@
-//! Metadata, CreateTopics and DeleteTopics requests.
-
-use std::time::Duration;
+//! Requests that describe, create, extend, trim and delete topics.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use highwater_kafka::codec;
-use highwater_types::{LeaderEpoch, Uuid};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    MetadataRequest, MetadataResponse, TopicName,
 };
 
 use super::retry::Deadline;
@@ -28,6 +32,9 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 const DELETE_TOPICS_VERSION: i16 = 6;
 /// The first DeleteTopics version that identifies a topic by name or id in a struct.
 const DELETE_BY_STATE_FROM: i16 = 6;
+
+const CREATE_PARTITIONS_VERSION: i16 = 3;
+const DELETE_RECORDS_VERSION: i16 = 2;
 
 /// The timeout that the broker is given to change a topic.
 pub(super) const CHANGE_TIMEOUT_MS: i32 = 30_000;
@@ -279,5 +286,54 @@ fn describe_partition(partition: &MetadataResponsePartition) -> PartitionDescrip
         leader_epoch: partition.leader_epoch,
         replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
         isr: partition.isr_nodes.iter().map(|node| node.0).collect(),
+    }
+}
+
+impl Client {
+    pub(super) async fn create_partitions(
+        &mut self,
+        topic: &str,
+        total: i32,
+    ) -> Result<(), ClientError> {
+        let grown = CreatePartitionsTopic::default()
+            .with_name(topic_name(topic))
+            .with_count(total)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![grown])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let response = self.connection.call(&request, CREATE_PARTITIONS_VERSION).await?;
+        let Some(result) = response.results.first() else {
+            return Err(self.connection.malformed("the response contains no topic"));
+        };
+        let message = result.error_message.as_deref();
+        ClientError::check(result.error_code, message, || format!("topic {topic}"))
+    }
+
+    /// Returns the new log start offset of each partition.
+    pub(super) async fn delete_records(
+        &mut self,
+        topic: &str,
+        below: &[(PartitionIndex, Offset)],
+    ) -> Result<Vec<(PartitionIndex, Result<Offset, ClientError>)>, ClientError> {
+        let partitions = below.iter().map(|(partition, offset)| {
+            DeleteRecordsPartition::default()
+                .with_partition_index(partition.get())
+                .with_offset(offset.get())
+        });
+        let trimmed = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.collect());
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![trimmed])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let response = self.connection.call(&request, DELETE_RECORDS_VERSION).await?;
+        let results = response.topics.iter().flat_map(|topic| &topic.partitions).map(|result| {
+            let partition = PartitionIndex::new(result.partition_index);
+            let checked =
+                ClientError::check(result.error_code, None, || format!("{topic}-{partition}"));
+            (partition, checked.map(|()| Offset::new(result.low_watermark)))
+        });
+        Ok(results.collect())
     }
 }

@@ -13,13 +13,13 @@
 mod acls;
 mod admin;
 mod assignment;
+mod brokers;
 mod cluster;
 mod configs;
 mod connection;
 mod coordinator;
 mod data;
 mod error;
-mod features;
 mod group_member;
 mod group_offsets;
 mod groups;
@@ -27,10 +27,8 @@ mod kafka_tools;
 mod log_dirs;
 mod member_removal;
 pub mod mirroring;
-mod partitions;
 mod quorum;
 mod quotas;
-mod reassignments;
 mod retry;
 mod share_groups;
 mod share_member;
@@ -45,6 +43,7 @@ use std::collections::BTreeSet;
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
+pub use self::brokers::{Reassignment, RegisteredBroker};
 pub use self::cluster::{
     Cluster, ClusterOptions, Completeness, Fetcher, PartitionKey, Producer, Route, Sequence,
     Transactions,
@@ -56,7 +55,6 @@ pub use self::data::FetchedPartition;
 pub use self::group_member::{Member, Subscription};
 pub use self::group_offsets::{CommittedOffset, CommittedOffsets, PartitionOutcome};
 pub use self::quorum::{Quorum, QuorumReplica};
-pub use self::reassignments::{Reassignment, RegisteredBroker};
 pub use self::retry::{Backoff, Deadline};
 pub use self::share_groups::{ShareGroupDescription, ShareGroupMember, ShareOffset};
 pub use self::share_member::{Acquired, ShareMember, Verdict};

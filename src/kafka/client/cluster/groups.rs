@@ -2,13 +2,15 @@
 
 use highwater_coordinator::streams::messages::DescribedGroup;
 use highwater_kafka::ErrorCode;
+use highwater_types::Offset;
 
 use super::routing::coordinator_key;
 use super::{Cluster, PartitionKey, Route};
 use crate::groups::group_label;
 use crate::{
     Client, ClientError, CommittedOffset, Coordinated, GroupDescription, ListedGroup,
-    ListedTransaction, PartitionOutcome, Topics, TransactionDescription, TransactionFilter,
+    ListedTransaction, PartitionOutcome, ShareGroupDescription, ShareOffset, Topics,
+    TransactionDescription, TransactionFilter,
 };
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -219,4 +221,41 @@ fn merge<T>(lists: Vec<(i32, Vec<T>)>, id: impl Fn(&T) -> &String) -> Vec<T> {
     all.sort_by(|a, b| id(a).cmp(id(b)));
     all.dedup_by(|a, b| id(a) == id(b));
     all
+}
+
+impl Cluster {
+    /// Fails with GROUP_ID_NOT_FOUND if the group does not exist or has another type.
+    pub async fn describe_share_group(
+        &mut self,
+        group: &str,
+    ) -> Result<ShareGroupDescription, ClientError> {
+        self.on(Route::group(group), async |client| client.describe_share_group(group).await).await
+    }
+
+    /// All partitions for which the group has state, sorted by topic and partition.
+    pub async fn share_offsets(&mut self, group: &str) -> Result<Vec<ShareOffset>, ClientError> {
+        self.on(Route::group(group), async |client| client.share_offsets(group).await).await
+    }
+
+    /// Sets start offsets, which must be sorted by topic. Fails while the group has members.
+    pub async fn alter_share_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[(PartitionKey, Offset)],
+    ) -> Result<(), ClientError> {
+        self.on(Route::group(group), async |client| {
+            client.alter_share_offsets(group, offsets).await
+        })
+        .await
+    }
+
+    /// Deletes the group's state for one topic. Fails while the group has members.
+    pub async fn delete_share_offsets(
+        &mut self,
+        group: &str,
+        topic: &str,
+    ) -> Result<(), ClientError> {
+        self.on(Route::group(group), async |client| client.delete_share_offsets(group, topic).await)
+            .await
+    }
 }

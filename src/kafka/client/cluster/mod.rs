@@ -12,7 +12,6 @@ mod many_groups;
 mod partitions;
 mod producer;
 mod routing;
-mod share_groups;
 mod transaction;
 
 use std::collections::{BTreeMap, HashMap};
