@@ -1,4 +1,4 @@
-//! Runs the command of `highwater dev -- COMMAND`.
+//! Runs the command of `highwater dev -- COMMAND`, and handles the signals that end either.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal};
@@ -6,12 +6,11 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 
 use highwater_cli_base::CommandError;
-use highwater_cli_base::process::write_line;
+use highwater_cli_base::process::{Signals, write_line};
 use highwater_observe::warn;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-
-use super::signals::ExitSignals;
+use tokio::signal::unix::{self, SignalKind};
 
 // The exit codes of a POSIX shell.
 const NOT_EXECUTABLE: u8 = 126;
@@ -59,4 +58,28 @@ fn forward(signal: Signal, child: &Child) {
 fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or_else(|| Some(SIGNAL_BASE + status.signal()?));
     code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+/// The broker's signals, and SIGQUIT, whose default action would leave the data behind.
+pub(super) struct ExitSignals {
+    broker: Signals,
+    quit: unix::Signal,
+}
+
+impl ExitSignals {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self { broker: Signals::new()?, quit: unix::signal(SignalKind::quit())? })
+    }
+
+    /// Waits for the next signal. Cancel safe.
+    pub(super) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            name = self.broker.next() => match name {
+                "SIGINT" => Signal::INT,
+                "SIGHUP" => Signal::HUP,
+                _ => Signal::TERM,
+            },
+            _ = self.quit.recv() => Signal::QUIT,
+        }
+    }
 }

@@ -7,8 +7,6 @@ mod child;
 mod controls;
 mod fields;
 mod ready_file;
-mod signals;
-mod waits;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,8 +27,8 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 
 pub(super) use self::arguments::DevArguments;
+use self::child::ExitSignals;
 use self::ready_file::{Readers, ReadyFile};
-use self::signals::ExitSignals;
 use super::serve::container::AddressFile;
 use super::serve::start_logging;
 

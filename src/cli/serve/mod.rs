@@ -1,6 +1,5 @@
 //! Runs a broker as the process: logging, the runtime, signals and shutdown.
 
-mod announce;
 pub(super) mod container;
 mod downtime;
 mod otlp;
@@ -13,13 +12,12 @@ use std::time::Duration;
 use highwater_app::cluster::{self, Join, JoinState, Network};
 use highwater_app::{self as app, Running, StartArgs, StartError};
 use highwater_cli_base::broker_arguments::BrokerArguments;
-use highwater_cli_base::process::Signals;
+use highwater_cli_base::process::{Signals, write_line};
 use highwater_cli_base::{CommandError, failed, usage};
-use highwater_config::{BrokerSettings, Loaded};
+use highwater_config::{BrokerSettings, Durability, Loaded};
 use highwater_env::{self as env, Clock, Env};
 use highwater_observe::{self as observe, Logging, info, warn};
 
-use self::announce::announce;
 use self::systemd::Systemd;
 
 /// A clean shutdown is abandoned after this time, and the next startup runs recovery.
@@ -167,4 +165,33 @@ async fn stop(
             Err(CommandError::Failed(format!("shutdown timed out after {SHUTDOWN_TIMEOUT:?}; exiting without a clean shutdown")))
         }
     }
+}
+
+/// Prints the startup line with the broker's addresses, regardless of the log level.
+fn announce(env: &Env, running: &Running, durability: Durability) {
+    let listed = |items: Vec<String>| items.join(", ");
+    let settings = &running.broker().settings;
+    let addresses = listed(running.addresses().iter().map(ToString::to_string).collect());
+    let directories =
+        listed(settings.log_dirs.iter().map(|path| path.display().to_string()).collect());
+    let http =
+        running.http_address().map(|address| format!(", http on {address}")).unwrap_or_default();
+    let gateway = running.gateway_address().map(|address| format!(", gateway on {address}"));
+    let http = http + &gateway.unwrap_or_default();
+    let durability = match durability {
+        Durability::Fsync => "fsync",
+        Durability::Os => "os",
+        Durability::Interval { .. } => "interval",
+    };
+    let (directories, durability) = match settings.etcd().and(settings.store_url()) {
+        Some(store) => (store.to_string(), "cluster"),
+        None => (directories, durability),
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    let ready_ms = env.clock.monotonic().as_millis();
+    let line = format!(
+        "highwater {version} listening on {addresses}{http}, data in {directories}, durability {durability}, ready in \
+         {ready_ms} ms"
+    );
+    write_line(io::stdout, line);
 }

@@ -2,6 +2,7 @@
 //! single node and a cluster, rebuilds a lost etcd, and finds and repairs damage in the store.
 
 mod check;
+mod controller;
 mod dev;
 mod export;
 mod migrate;
@@ -9,8 +10,6 @@ mod rebalance;
 mod recover;
 mod repair;
 mod status;
-mod unregister;
-mod upgrade;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -61,7 +60,7 @@ Its partitions get other replicas, and stay with the brokers that lead them now.
 
 Example:
   highwater cluster unregister 4")]
-    Unregister(unregister::UnregisterArguments),
+    Unregister(controller::UnregisterArguments),
     /// Use the formats of this release, once all brokers run it
     #[command(after_help = "\
 Until then, brokers can go back to the earlier release. Afterwards that release cannot join, and \
@@ -69,7 +68,7 @@ the command cannot be undone. It is refused while a broker of an earlier release
 
 Example:
   highwater cluster upgrade --broker broker-1:9092")]
-    Upgrade(upgrade::UpgradeArguments),
+    Upgrade(controller::UpgradeArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -183,8 +182,10 @@ pub fn run(
         ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
         ClusterCommand::Status(arguments) => connect::run(status::run(arguments, out)),
         ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
-        ClusterCommand::Unregister(arguments) => connect::run(unregister::run(arguments, out)),
-        ClusterCommand::Upgrade(arguments) => connect::run(upgrade::run(arguments, out)),
+        ClusterCommand::Unregister(arguments) => {
+            connect::run(controller::unregister(arguments, out))
+        }
+        ClusterCommand::Upgrade(arguments) => connect::run(controller::upgrade(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(arguments) => {
             export::run(&env, arguments.cluster.load(&env)?, network, arguments, out)

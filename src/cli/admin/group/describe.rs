@@ -7,15 +7,16 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::{OutputArguments, write_json};
+use highwater_cli_base::output::format::{OutputArguments, partitions_json, write_json};
 use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::{Table, optional, printable};
 use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember};
 use highwater_types::Offset;
+use serde_json::{Value, json};
 
 use super::lag::{self, PartitionKey};
 use super::time_lag::time_lag;
-use super::{Described, describe_unless_shared, json, streams};
+use super::{Described, describe_unless_shared, streams};
 
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
@@ -64,7 +65,7 @@ pub(super) async fn describe(
         let group = &described.group;
         let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
         let lags = partition_lags(&mut cluster, group).await?;
-        return Ok(write_json(out, &json::group(&described, node, address, &lags))?);
+        return Ok(write_json(out, &group_json(&described, node, address, &lags))?);
     }
     if arguments.what.state {
         return state(&mut cluster, &described, out).await;
@@ -230,6 +231,53 @@ fn owners(group: &GroupDescription) -> BTreeMap<&PartitionKey, &GroupMember> {
     members
         .flat_map(|member| member.assignment.iter().map(move |partition| (partition, member)))
         .collect()
+}
+
+/// Holds all three views of the command.
+fn group_json(
+    described: &Described,
+    node: i32,
+    address: String,
+    lags: &[PartitionLag<'_>],
+) -> Value {
+    let group = &described.group;
+    let mut json = json!({
+        "group": group.group,
+        "type": described.type_name(),
+        "state": group.state,
+        "assignor": Some(&group.assignor).filter(|name| !name.is_empty()),
+        "groupEpoch": group.epochs.map(|(group, _)| group),
+        "assignmentEpoch": group.epochs.map(|(_, assignment)| assignment),
+        "coordinator": { "node": node, "address": address },
+        "members": group.members.iter().map(member_json).collect::<Value>(),
+        "offsets": lags.iter().map(offsets_json).collect::<Value>(),
+    });
+    described.streams.iter().for_each(|group| streams::extend_json(group, &mut json));
+    json
+}
+
+fn member_json(member: &GroupMember) -> Value {
+    json!({
+        "memberId": member.id,
+        "instanceId": member.instance_id,
+        "clientId": member.client_id,
+        "host": member.host,
+        "epoch": member.epoch,
+        "assignment": partitions_json(&member.assignment),
+        "targetAssignment": member.target.as_deref().map(partitions_json),
+    })
+}
+
+fn offsets_json(lag: &PartitionLag<'_>) -> Value {
+    json!({
+        "topic": lag.partition.0,
+        "partition": lag.partition.1.get(),
+        "committedOffset": lag.committed.map(Offset::get),
+        "endOffset": lag.end.map(Offset::get),
+        "lag": lag.lag,
+        "lagMs": lag.time_lag.map(|age| age.as_millis() as u64),
+        "memberId": lag.owner.map(|member| &member.id),
+    })
 }
 
 #[cfg(test)]

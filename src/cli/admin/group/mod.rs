@@ -3,7 +3,6 @@
 mod csv;
 mod delete;
 pub(super) mod describe;
-mod json;
 pub mod lag;
 mod list;
 mod remove_members;

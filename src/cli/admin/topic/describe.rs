@@ -15,7 +15,7 @@ use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
 use serde_json::{Value, json};
 
-use super::pattern::TopicPattern;
+use super::TopicPattern;
 
 #[derive(Debug, Args)]
 pub struct ListArguments {

@@ -2,10 +2,10 @@
 
 mod alter;
 mod describe;
-mod pattern;
 mod trim;
 
 use std::io::Write;
+use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use highwater_cli_base::CommandError;
@@ -13,8 +13,7 @@ use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_config::without_unit;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, NewTopic, Topics};
-
-use self::pattern::TopicPattern;
+use regex::Regex;
 
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
@@ -192,4 +191,24 @@ async fn matching_topics(
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics.into_iter().map(|topic| topic.name).collect())
+}
+
+/// As in Kafka's tools, it must match the whole name.
+#[derive(Clone, Debug)]
+struct TopicPattern(Regex);
+
+impl FromStr for TopicPattern {
+    type Err = regex::Error;
+
+    fn from_str(text: &str) -> Result<Self, regex::Error> {
+        // Checked alone, because `a)|(b` would escape from the anchors.
+        Regex::new(text)?;
+        Regex::new(&format!("^(?:{text})$")).map(Self)
+    }
+}
+
+impl TopicPattern {
+    fn matches(&self, topic: &str) -> bool {
+        self.0.is_match(topic)
+    }
 }

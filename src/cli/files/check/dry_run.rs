@@ -19,10 +19,10 @@ use highwater_observe::{Health, OfflineDirectory};
 use highwater_storage::{DirectoryName, LastShutdown};
 use highwater_types::PartitionIndex;
 
+use super::releases::written_by;
 use super::report::{
     DirectorySummary, GroupSummary, MetadataSummary, PartitionTotals, Report, TransactionSummary,
 };
-use super::written_by::written_by;
 use crate::stopped_node::{NodeArguments, find_damage};
 
 /// Runs the preflight checks, opens the broker on an overlay and inspects it.

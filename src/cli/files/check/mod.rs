@@ -6,9 +6,8 @@
 //! startup and nothing is modified.
 
 mod dry_run;
-mod oldest_kafka;
+mod releases;
 mod report;
-mod written_by;
 
 use std::io::Write;
 use std::sync::Arc;

@@ -9,8 +9,7 @@ use highwater_metadata::METADATA_VERSION;
 use highwater_types::{BrokerId, DirectoryId};
 use serde_json::{Value, json};
 
-use super::oldest_kafka::OldestKafka;
-use super::written_by::release;
+use super::releases::{OldestKafka, release};
 
 /// The findings of a check.
 #[derive(Debug, Default)]

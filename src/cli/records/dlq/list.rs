@@ -11,8 +11,7 @@ use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, optional};
 use serde_json::{Value, json};
 
-use super::GroupArguments;
-use super::filter::FilterArguments;
+use super::{FilterArguments, GroupArguments};
 use crate::record;
 
 /// The most characters of a key or value in the table.

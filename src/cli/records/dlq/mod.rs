@@ -1,15 +1,14 @@
 //! `highwater dlq`: lists, redrives and purges the dead letters of a share group.
 
 mod access;
-mod filter;
 mod list;
 mod purge;
 mod redrive;
 
 use std::io::Write;
 
-use clap::{Args, Subcommand};
-use highwater_broker::redrive::DeadLetterTopic;
+use clap::{Args, Subcommand, ValueEnum};
+use highwater_broker::redrive::{Cause, DeadLetterTopic, Filter};
 use highwater_broker::topics::Mode;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
@@ -137,5 +136,53 @@ pub async fn warn_if_topic_is_missing(cluster: &mut Cluster, group: &str) {
         && let Ok(None) = topic_id(cluster, &topic).await
     {
         highwater_cli_base::output::progress::note(&format!("warning: {}", missing_topic(&topic)));
+    }
+}
+
+/// A dead letter must meet all conditions.
+#[derive(Debug, Args)]
+struct FilterArguments {
+    /// Only records from this topic
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only records with this cause
+    #[arg(long, value_enum)]
+    cause: Option<CauseName>,
+    /// Only records with this key
+    #[arg(long, value_name = "TEXT")]
+    key: Option<String>,
+    /// Only records whose value contains this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    contains: Option<String>,
+    /// Only records with this header
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    header: Option<String>,
+    /// Only records whose reason or value contains this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    text: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum CauseName {
+    /// A member rejected it
+    Rejected,
+    /// It reached share.delivery.count.limit
+    DeliveryLimit,
+}
+
+impl FilterArguments {
+    fn to_filter(&self) -> Filter {
+        Filter {
+            topic: self.topic.clone(),
+            cause: self.cause.map(|cause| match cause {
+                CauseName::Rejected => Cause::Rejected,
+                CauseName::DeliveryLimit => Cause::DeliveryLimit,
+            }),
+            key: self.key.clone(),
+            contains: self.contains.clone(),
+            header: self.header.clone(),
+            text: self.text.clone(),
+            at: None,
+        }
     }
 }

@@ -9,8 +9,7 @@ use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 
-use super::filter::FilterArguments;
-use super::{GroupArguments, mode};
+use super::{FilterArguments, GroupArguments, mode};
 use crate::produce::CodecName;
 
 /// With a rate, this many chunks are sent each second.

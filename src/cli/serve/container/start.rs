@@ -22,8 +22,7 @@ use super::siblings::Siblings;
 use super::users::BitnamiUsers;
 use super::variables::Variables;
 use super::{topics, unused};
-use crate::serve::announce::announce;
-use crate::serve::run_loaded;
+use crate::serve::{announce, run_loaded};
 
 /// The variable by which the image sets its default for `log.dirs`.
 const DEFAULT_LOG_DIRS: &str = "HIGHWATER_DEFAULT_LOG_DIRS";

@@ -9,7 +9,6 @@ mod decode;
 mod group;
 mod position;
 mod range;
-mod range_reader;
 mod reader;
 
 use std::collections::BTreeMap;
@@ -26,8 +25,8 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::decode::{DecodedFetch, decode};
 pub use self::position::StartPosition;
+pub(crate) use self::range::RangeReader;
 pub use self::range::{OffsetRange, offset_ranges, select_partitions};
-pub(crate) use self::range_reader::RangeReader;
 use self::reader::Reader;
 use crate::record::Record;
 

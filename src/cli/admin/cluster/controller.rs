@@ -1,4 +1,5 @@
-//! `highwater cluster upgrade`: raises the cluster version, which keeps earlier releases out.
+//! The commands that change what the controller records: `highwater cluster upgrade` raises the
+//! cluster version, which keeps earlier releases out, and `unregister` removes a stopped broker.
 
 use std::io::Write;
 
@@ -7,6 +8,7 @@ use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::Route;
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
+use highwater_types::BrokerId;
 
 #[derive(Debug, Args)]
 pub struct UpgradeArguments {
@@ -14,7 +16,7 @@ pub struct UpgradeArguments {
     address: ConnectionArguments,
 }
 
-pub(super) async fn run(
+pub(super) async fn upgrade(
     arguments: &UpgradeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
@@ -34,4 +36,23 @@ pub(super) async fn run(
             Ok(writeln!(out, "Raised the cluster version from {version} to {NEWEST}.")?)
         }
     }
+}
+
+#[derive(Debug, Args)]
+pub struct UnregisterArguments {
+    /// The node id of the broker
+    #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    id: i32,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn unregister(
+    arguments: &UnregisterArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let id = BrokerId::new(arguments.id);
+    cluster.on(Route::Controller, async |client| client.unregister_broker(id).await).await?;
+    Ok(writeln!(out, "unregistered broker {id}")?)
 }
