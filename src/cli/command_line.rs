@@ -66,12 +66,10 @@ Examples:
   # back up a running broker
   highwater backup all.tar.zst --data-dir /data";
 
-/// The parsed command line.
 #[derive(Debug)]
 pub struct CommandLine {
     /// The subcommand; `None` to run a broker.
     pub command: Option<AnyCommand>,
-    /// The options of the broker.
     pub broker: BrokerArguments,
 }
 

@@ -30,7 +30,6 @@ pub enum CommandError {
 }
 
 impl CommandError {
-    /// The exit code of the process.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,

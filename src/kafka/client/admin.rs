@@ -57,7 +57,6 @@ pub struct ClusterDescription {
     pub cluster_id: Option<String>,
     /// The node id of the controller, or -1 if unknown.
     pub controller: i32,
-    /// The brokers of the cluster.
     pub brokers: Vec<BrokerAddress>,
     /// The requested topics.
     pub topics: Vec<TopicDescription>,
@@ -76,10 +75,8 @@ pub struct BrokerAddress {
     pub rack: Option<String>,
 }
 
-/// The metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// The topic name.
     pub name: String,
     /// The topic id; zero if the broker does not report topic ids.
     pub id: Uuid,
@@ -89,10 +86,8 @@ pub struct TopicDescription {
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// The partition index.
     pub index: i32,
     /// The node id of the leader, or -1 if there is none.
     pub leader: i32,
@@ -106,7 +101,6 @@ pub struct PartitionDescription {
 /// A topic to be created.
 #[derive(Clone, Debug)]
 pub struct NewTopic<'a> {
-    /// The topic name.
     pub name: &'a str,
     /// `None` for the broker's default.
     pub partitions: Option<i32>,

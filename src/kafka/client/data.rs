@@ -64,13 +64,11 @@ pub(super) struct FetchPosition {
 pub struct FetchFrom<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
-    /// The fetch offset.
     pub offset: Offset,
     /// How long the broker may wait for records (`max_wait_ms`).
     pub wait: Duration,
     /// The size limit of the response. A larger first batch is still returned in full.
     pub bytes_max: i32,
-    /// The isolation level.
     pub isolation: Isolation,
 }
 
@@ -79,7 +77,6 @@ pub struct FetchFrom<'a> {
 pub struct Fetched {
     /// Record batches; the last may be incomplete. The first may start before the fetch offset.
     pub records: Bytes,
-    /// The high watermark of the partition.
     pub high_watermark: Offset,
     /// The log start offset of the partition.
     pub log_start: Offset,
@@ -91,7 +88,6 @@ pub type Aborted = Vec<(ProducerId, Offset)>;
 /// The records of one partition in a fetch response.
 #[derive(Debug)]
 pub struct FetchedPartition {
-    /// The fetch offset.
     pub offset: Offset,
     pub fetched: Fetched,
     pub aborted: Aborted,
@@ -109,7 +105,6 @@ pub(super) struct FetchLimits {
 /// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {
-    /// The log start offset.
     Earliest,
     /// The end offset: the high watermark, or the last stable offset for `read_committed`.
     Latest,

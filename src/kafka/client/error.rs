@@ -11,7 +11,6 @@ pub enum ClientError {
     /// The connection could not be established.
     #[error("cannot connect to {address}: {source}")]
     Connect {
-        /// The broker address.
         address: String,
         /// The underlying error.
         source: io::Error,
@@ -19,21 +18,16 @@ pub enum ClientError {
     /// An I/O error occurred on the connection.
     #[error("the connection to {address} failed: {source}")]
     Io {
-        /// The broker address.
         address: String,
         /// The underlying error.
         source: io::Error,
     },
     /// The broker closed the connection, as it does when it cannot parse a request.
     #[error("{address} closed the connection")]
-    Closed {
-        /// The broker address.
-        address: String,
-    },
+    Closed { address: String },
     /// The broker did not respond in time.
     #[error("no response from {address} within {} s", .after.as_secs_f32())]
     Timeout {
-        /// The broker address.
         address: String,
         /// The timeout that elapsed.
         after: Duration,
@@ -41,17 +35,13 @@ pub enum ClientError {
     /// The response is not valid for the request.
     #[error("Kafka protocol error from {address}: {what}")]
     Malformed {
-        /// The broker address.
         address: String,
         /// A description of the protocol violation.
         what: String,
     },
     /// The broker does not support a required API version.
     #[error("the broker does not support a compatible version of {api}")]
-    Unsupported {
-        /// The name of the API.
-        api: &'static str,
-    },
+    Unsupported { api: &'static str },
     /// The broker responded with an error code.
     #[error("{what}: {}", .message.as_deref().unwrap_or(.code.text()))]
     Broker {

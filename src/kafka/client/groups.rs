@@ -33,7 +33,6 @@ pub(super) const CONSUMER_PROTOCOL: &str = "consumer";
 /// An entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// The group id.
     pub group: String,
     /// `consumer` for consumers; empty for a group that only has offsets.
     pub protocol_type: String,
@@ -55,7 +54,6 @@ pub enum GroupType {
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// The group id.
     pub group: String,
     /// The rebalance protocol.
     pub group_type: GroupType,
@@ -65,23 +63,19 @@ pub struct GroupDescription {
     pub assignor: String,
     /// The group epoch and the assignment epoch; `None` for a classic group.
     pub epochs: Option<(i32, i32)>,
-    /// The current members.
     pub members: Vec<GroupMember>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The member id.
     pub id: String,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The `client.id` of the member.
     pub client_id: String,
     /// The client address as seen by the broker, such as `/127.0.0.1`.
     pub host: String,
     /// The member epoch; `None` in a classic group.
     pub epoch: Option<i32>,
-    /// The current assignment.
     pub assignment: Vec<(String, PartitionIndex)>,
     /// The target assignment, if it differs from the current one; `None` in a classic group.
     pub target: Option<Vec<(String, PartitionIndex)>>,

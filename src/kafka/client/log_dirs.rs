@@ -32,7 +32,6 @@ pub struct LogDirDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedPartition {
     pub topic: String,
-    /// The partition index.
     pub index: i32,
     /// The total size of its segments.
     pub bytes: i64,

@@ -47,7 +47,6 @@ pub struct TransactionFilter {
 /// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
-    /// The transactional id.
     pub id: String,
     pub producer: ProducerId,
     /// The state, such as `Ongoing`.
@@ -57,12 +56,10 @@ pub struct ListedTransaction {
 /// A transaction with its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionDescription {
-    /// The transactional id.
     pub id: String,
     /// The state, such as `Ongoing`.
     pub state: String,
     pub producer: ProducerIdAndEpoch,
-    /// The transaction timeout.
     pub timeout_ms: i32,
     /// The start time of the current or most recent transaction, if any.
     pub start: Option<Timestamp>,

@@ -18,9 +18,7 @@ pub(crate) const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
 /// The offset range of a partition that consumers can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsets {
-    /// The log start offset.
     pub(super) log_start_offset: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
 }
 

@@ -94,7 +94,6 @@ impl Connection {
 }
 
 impl ConnectionArguments {
-    /// Connects to the cluster.
     pub async fn cluster(&self) -> Result<Cluster, CommandError> {
         self.resolve()?.cluster().await
     }

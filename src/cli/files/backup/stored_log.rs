@@ -46,7 +46,6 @@ pub(super) struct RestoredLog<'a> {
 /// The state at the end of a log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogEnd {
-    /// The log end offset.
     pub log_end_offset: Offset,
     /// The byte position of the next batch in the last segment.
     position: u64,
@@ -57,7 +56,6 @@ pub(super) struct LogEnd {
     last_markers: BTreeMap<ProducerId, Timestamp>,
 }
 
-/// An open transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenTransaction {
     /// The producer, with the epoch of its last batch.

@@ -14,7 +14,6 @@ use super::paths::DumpFile;
 /// The maximum number of problems listed per file. Further ones are only counted.
 const LISTED_MAX: u64 = 20;
 
-/// The output of the command.
 pub(super) struct Output<'a> {
     out: &'a mut dyn Write,
     json: bool,

@@ -11,7 +11,6 @@ use highwater_types::Offset;
 /// How many directory levels are searched: a log directory and its partition directories.
 const DEPTH_MAX: usize = 2;
 
-/// A file to dump.
 #[derive(Clone, Debug)]
 pub(super) struct DumpFile {
     pub path: PathBuf,

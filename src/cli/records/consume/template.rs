@@ -10,7 +10,6 @@ use crate::record::{self, Record};
 /// The letters that may follow `%`.
 const FIELDS: &[u8] = b"sSRkKtpoTh";
 
-/// A parsed template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Template(Vec<Part>);
 
