@@ -1,4 +1,4 @@
-//! The REST APIs: Confluent's, and our extensions. The administrative routes are in `gateway/admin`.
+//! Confluent's REST APIs and our extensions, except for the routes in `gateway/admin`.
 
 #![deny(unsafe_code)]
 
