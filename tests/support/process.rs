@@ -101,8 +101,8 @@ impl Process {
         Self::spawn(command(), directory, &[("RUST_LOG", "error")], address)
     }
 
-    /// Starts a broker with `KEY=VALUE` settings, and returns at once, so that a test can also kill it
-    /// during its startup. Its standard output is discarded.
+    /// Starts a broker with `KEY=VALUE` settings, and returns at once, so that a test can also kill
+    /// it during its startup. Its standard output is discarded.
     pub fn launch(directory: &Path, address: &str, settings: &[String]) -> Self {
         let child = command()
             .args(["--listen", address, "--data-dir"])
