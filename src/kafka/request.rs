@@ -24,7 +24,6 @@ pub(crate) struct RequestContext {
     pub(crate) client_id: Arc<str>,
     /// Any slice of the body keeps the whole frame alive, so copy what must outlive the request.
     pub(crate) body: Bytes,
-    /// The connection's session.
     pub(crate) session: Session,
 }
 

@@ -135,9 +135,9 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
     let has_subscriptions = session.has_telemetry_subscriptions();
     let has_removed_versions = session.serves_removed_versions();
     let has_unstable_versions = session.serves_unstable_versions();
-    let with_unstable = |api: &Api| match api.unstable_version().filter(|_| has_unstable_versions) {
-        Some(version) => api.advertised_range().with_max_version(version),
-        None => api.advertised_range(),
+    let with_unstable = |api: &Api| match api.unstable_version() {
+        Some(version) if has_unstable_versions => api.advertised_range().with_max_version(version),
+        _ => api.advertised_range(),
     };
     let range = |api: &Api| match with_unstable(api) {
         range if api.key == FETCH || SHARE_GROUPS.contains(&api.key) => range,
@@ -153,7 +153,6 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
 }
 
 impl Api {
-    /// The API with this key, if it is supported.
     pub fn find(key: i16) -> Option<&'static Self> {
         match BY_KEY.get(usize::try_from(key).ok()?) {
             Some(index) => APIS.get(usize::from(*index)),

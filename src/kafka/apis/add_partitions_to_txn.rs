@@ -84,9 +84,10 @@ fn add(
     let count = found.len();
     if found.iter().any(Result::is_err) {
         // If any partition is invalid, none is added.
-        let code = |found: &Result<_, ErrorCode>| found.as_ref().err().copied();
-        let codes =
-            found.iter().map(|found| code(found).unwrap_or(ErrorCode::OperationNotAttempted));
+        let codes = found.iter().map(|found| match found {
+            Ok(_) => ErrorCode::OperationNotAttempted,
+            Err(code) => *code,
+        });
         return Box::pin(std::future::ready(codes.collect()));
     }
     let id = (&**transaction.transactional_id).into();

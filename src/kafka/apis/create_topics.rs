@@ -51,25 +51,19 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 }
 
 fn spec(topic: &CreatableTopic) -> TopicSpec {
-    let assignment = |partition: i32, replicas: &[kafka_protocol::messages::BrokerId]| Assignment {
-        partition: PartitionIndex::new(partition),
-        replicas: replicas.iter().map(|id| BrokerId::new(id.0)).collect(),
-    };
-    let value = |value: &kafka_protocol::protocol::StrBytes| value.to_string();
+    let assignments = topic.assignments.iter().map(|assignment| Assignment {
+        partition: PartitionIndex::new(assignment.partition_index),
+        replicas: assignment.broker_ids.iter().map(|id| BrokerId::new(id.0)).collect(),
+    });
+    let configs = topic.configs.iter().map(|config| {
+        (config.name.to_string(), config.value.as_ref().map(|value| value.to_string()))
+    });
     TopicSpec {
         name: topic.name.to_string(),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
-        assignments: topic
-            .assignments
-            .iter()
-            .map(|a| assignment(a.partition_index, &a.broker_ids))
-            .collect(),
-        configs: topic
-            .configs
-            .iter()
-            .map(|c| (c.name.to_string(), c.value.as_ref().map(value)))
-            .collect(),
+        assignments: assignments.collect(),
+        configs: configs.collect(),
     }
 }
 

@@ -200,9 +200,8 @@ impl ConfigDetails {
         };
         let kind = config.kind.map_or(UNKNOWN_TYPE, Kind::wire_code);
         let described = if self.kind { described.with_config_type(kind) } else { described };
-        let documentation =
-            config.doc.filter(|_| self.documentation).map(StrBytes::from_static_str);
-        described.with_documentation(documentation)
+        let documentation = if self.documentation { config.doc } else { None };
+        described.with_documentation(documentation.map(StrBytes::from_static_str))
     }
 }
 

@@ -70,7 +70,6 @@ fn denied_response(denied: Denied, version: i16) -> Result<Response, Disconnect>
     codec::encode(&DescribeLogDirsResponse::default().with_error_code(code), version)
 }
 
-/// The partitions that a request selects.
 enum PartitionSelection<'a> {
     All,
     Some(HashSet<(&'a str, i32)>),

@@ -88,7 +88,6 @@ fn invalid_request(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartit
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
-/// Builds one page of the response.
 struct Page {
     metadata: MetadataView,
     session: Session,

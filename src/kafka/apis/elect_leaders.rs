@@ -89,14 +89,13 @@ fn failed(
     message: &str,
     version: i16,
 ) -> ElectLeadersResponse {
-    let partition = |index: &i32| result(*index, code, Some(message));
-    let topic = |topic: &TopicPartitions| {
+    let results = body.topic_partitions.iter().flatten().map(|topic| {
+        let partitions = topic.partitions.iter().map(|index| result(*index, code, Some(message)));
         ReplicaElectionResult::default()
             .with_topic(topic.topic.clone())
-            .with_partition_result(topic.partitions.iter().map(partition).collect())
-    };
-    let results = body.topic_partitions.iter().flatten().map(topic).collect();
-    let response = ElectLeadersResponse::default().with_replica_election_results(results);
+            .with_partition_result(partitions.collect())
+    });
+    let response = ElectLeadersResponse::default().with_replica_election_results(results.collect());
     if version >= 1 {
         return response.with_error_code(code.number());
     }

@@ -40,7 +40,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         return Ok(respond(&request, &body, &[], code).into());
     }
     let denials = denials(&request, &body);
-    if let Some(&Some(code)) = denials.first().filter(|_| denials.iter().all(Option::is_some)) {
+    if let Some(&Some(code)) = denials.first()
+        && denials.iter().all(Option::is_some)
+    {
         return Ok(respond(&request, &body, &denials, code).into());
     }
     request.session.record_bootstrap(&request.client_id);

@@ -53,8 +53,9 @@ const FLEXIBLE_FROM: i16 = 9;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: MetadataRequest = request.decode()?;
     let version = request.version;
-    let has_null = || body.topics.iter().flatten().any(|topic| topic.name.is_none());
-    if version < NULL_NAMES_FROM && has_null() || version == 0 && body.topics.is_none() {
+    let has_null_name =
+        version < NULL_NAMES_FROM && body.topics.iter().flatten().any(|topic| topic.name.is_none());
+    if has_null_name || version == 0 && body.topics.is_none() {
         return Err(Disconnect(
             "malformed body: null topic list or name, which this version does not allow".to_owned(),
         ));
@@ -105,7 +106,6 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// The topics that a request selects.
 enum TopicSelection<'a> {
     All,
     Names(Vec<&'a str>),
@@ -235,7 +235,6 @@ fn denied_topic(denied: Denied) -> MetadataResponseTopic {
     MetadataResponseTopic::default().with_error_code(denials::code(denied)).with_name(None)
 }
 
-/// Builds the parts of a response.
 struct ResponseBuilder<'a> {
     request: &'a RequestContext,
     metadata: &'a MetadataView,
@@ -247,7 +246,7 @@ struct ResponseBuilder<'a> {
 
 impl ResponseBuilder<'_> {
     fn broker(&self, node: Node<'_>) -> MetadataResponseBroker {
-        let rack = node.rack.filter(|_| self.request.version >= 1);
+        let rack = if self.request.version >= 1 { node.rack } else { None };
         MetadataResponseBroker::default()
             .with_node_id(codec::broker(node.id))
             .with_host(codec::text(node.host))

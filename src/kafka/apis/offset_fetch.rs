@@ -95,7 +95,7 @@ fn fetch(request: RequestContext, has_moved: Arc<AtomicBool>) -> HandlerResult {
             if !oversized::too_large(&owned_session, Groups::API, bytes) {
                 return single_group_response(result);
             }
-            let topics = group.topics.clone().filter(|_| version < GROUP_ERROR_FROM);
+            let topics = if version < GROUP_ERROR_FROM { group.topics.clone() } else { None };
             let rejected = entries.oversized_entry(group);
             single_group_response(match topics {
                 Some(topics) => error_in_partitions(rejected, &topics),
@@ -106,17 +106,18 @@ fn fetch(request: RequestContext, has_moved: Arc<AtomicBool>) -> HandlerResult {
 }
 
 fn remove_duplicates(groups: &mut Vec<OffsetFetchRequestGroup>) {
-    let join = |first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup| {
-        match (&mut first.topics, later.topics) {
-            (Some(topics), Some(more)) => topics.extend(more),
-            // Null selects all topics.
-            _ => first.topics = None,
-        }
-    };
-    duplicates::merge(groups, |group| group.group_id.clone(), join);
+    duplicates::merge(groups, |group| group.group_id.clone(), join_topics);
     for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
         let key = |topic: &OffsetFetchRequestTopics| (topic.name.clone(), topic.topic_id);
         duplicates::merge_topics(topics, key, |topic| &mut topic.partition_indexes, |index| *index);
+    }
+}
+
+fn join_topics(first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup) {
+    match (&mut first.topics, later.topics) {
+        (Some(topics), Some(more)) => topics.extend(more),
+        // Null selects all topics.
+        _ => first.topics = None,
     }
 }
 
@@ -268,7 +269,7 @@ fn remove_denied(
 ) -> Vec<OffsetFetchResponseTopics> {
     let mut denied = Vec::new();
     let is_allowed = session.allows(Operation::Describe, Resource::group(&group.group_id));
-    if let Some(topics) = group.topics.as_mut().filter(|_| is_allowed) {
+    if is_allowed && let Some(topics) = group.topics.as_mut() {
         topics.retain(|topic| {
             let id = TopicRef::Id(codec::id_from_wire(topic.topic_id));
             let key = if by_id { id } else { TopicRef::Name(&topic.name) };
@@ -341,9 +342,8 @@ fn with_ids(
     metadata: &MetadataView,
 ) -> OffsetFetchResponseGroup {
     group.topics.retain_mut(|topic| {
-        if let Some(known) = metadata
-            .topic_for_describe(TopicRef::Name(&topic.name))
-            .filter(|_| topic.topic_id.is_nil())
+        if let Some(known) = metadata.topic_for_describe(TopicRef::Name(&topic.name))
+            && topic.topic_id.is_nil()
         {
             topic.topic_id = codec::id_to_wire(known.id);
         }

@@ -298,18 +298,18 @@ impl Responder<'_> {
             .map(|(position, reason)| (*position, Some(reason.as_str())))
             .collect();
         let message = has_message(error, code).then(|| error.to_string());
-        let log_start_offset = self
-            .request
-            .session
-            .log_start_offset_for_write(topic_ref(key), index)
-            .filter(|_| reports_log_start_offset(error));
+        let log_start = match self.request.session.log_start_offset_for_write(topic_ref(key), index)
+        {
+            Some(offset) if reports_log_start_offset(error) => offset,
+            _ => Offset::NONE,
+        };
         let has_moved =
             code == ErrorCode::NotLeaderOrFollower && self.request.session.leaders_can_move();
         response.partition(&PartitionResponse {
             current_leader: has_moved.then(|| hints.leader(topic_ref(key), index)).flatten(),
             record_errors: &records,
             error_message: message.as_deref(),
-            log_start: log_start_offset.unwrap_or(Offset::NONE),
+            log_start,
             ..PartitionResponse::failed(index, code)
         });
     }

@@ -36,7 +36,6 @@ pub struct ProduceRequest {
     pub partitions: usize,
 }
 
-/// One topic of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicData<'a> {
     pub topic: TopicKey<'a>,
@@ -44,7 +43,6 @@ pub struct TopicData<'a> {
     reader: Reader<'a>,
 }
 
-/// One partition of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionData<'a> {
     pub index: PartitionIndex,
@@ -53,7 +51,6 @@ pub struct PartitionData<'a> {
 }
 
 impl ProduceRequest {
-    /// Parses the body of a request.
     pub fn parse(body: Bytes, version: i16) -> Result<Self, Malformed> {
         let mut reader = Reader::new(&body, version >= FLEXIBLE_FROM);
         let transactional_id_at = reader.position();
@@ -82,7 +79,6 @@ impl ProduceRequest {
         })
     }
 
-    /// The transactional id, if the producer has one.
     pub fn transactional_id(&self) -> Option<&str> {
         self.reader(self.transactional_id_at).nullable_text().ok().flatten()
     }
@@ -193,11 +189,6 @@ impl PartitionResponse<'_> {
 }
 
 impl ProduceResponse {
-    /// Starts the response to `request`.
-    pub fn for_request(request: &ProduceRequest) -> Self {
-        Self::new(request.version, request.topics, request.partitions)
-    }
-
     /// Starts a response with `topics` topics. The total `partitions` only sizes the buffer.
     pub fn new(version: i16, topics: usize, partitions: usize) -> Self {
         const HEAD_AND_TAIL_BYTES: usize = 16;

@@ -14,7 +14,6 @@ pub(super) type Template = &'static [Item];
 /// One field of an error response. "The request" is the part of it that the struct responds to.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// The error code.
     Code,
     /// The error code if it belongs at this level, otherwise 0.
     CodeIf(fn(ErrorCode) -> bool),

@@ -213,7 +213,10 @@ fn leave_fetch_session(request: &mut ParsedRequest) -> bool {
     // The epoch is the field before the topics.
     let fields = request.root.fields.iter();
     let epoch: Option<&Value> = fields.take_while(|field| field.kind != Type::Array).last();
-    let Some(epoch) = epoch.filter(|_| request.version >= FETCH_SESSIONS_FROM) else { return true };
+    let Some(epoch) = epoch else { return true };
+    if request.version < FETCH_SESSIONS_FROM {
+        return true;
+    }
     match request.reader(epoch).int32() {
         Ok(FINAL_EPOCH) => true,
         Ok(INITIAL_EPOCH) => {

@@ -13,7 +13,6 @@ use super::fault::{Fault, InvalidFault};
 /// The most faults that a broker holds. Each request is compared with all of them.
 const FAULTS_MAX: usize = 1024;
 
-/// Identifies an injected [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FaultId(pub u64);
 
@@ -29,7 +28,6 @@ impl fmt::Display for FaultId {
 pub struct FaultStatus {
     /// The id that injecting it returned.
     pub id: FaultId,
-    /// The fault as it was injected.
     pub fault: Fault,
     /// The number of requests that it has disturbed or counted.
     pub fired: u64,

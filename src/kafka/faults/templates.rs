@@ -53,7 +53,6 @@ fn is_group_error(code: ErrorCode) -> bool {
     !matches!(code, TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition | UnstableOffsetCommit)
 }
 
-/// Returns the template of the API with this name.
 pub(super) fn find(api: &str) -> Option<Template> {
     TEMPLATES.iter().find(|(name, _)| *name == api).map(|(_, template)| *template)
 }

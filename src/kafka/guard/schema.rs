@@ -34,13 +34,11 @@ pub struct Field {
 }
 
 impl Field {
-    /// True if `version` has this field.
     pub const fn is_in(&self, version: i16) -> bool {
         self.from <= version && version <= self.to
     }
 }
 
-/// A field of every version.
 pub(super) const fn always(kind: Kind) -> Field {
     between(0, i16::MAX, kind)
 }

@@ -16,7 +16,6 @@ use smallvec::SmallVec;
 /// The client's end of a connection.
 #[derive(Debug)]
 pub struct Peer {
-    /// The client's address.
     pub address: SocketAddr,
     /// The index in the `listeners` setting of the listener that accepted the connection. It
     /// selects the advertised address in responses.
@@ -51,7 +50,6 @@ impl Response {
         self.parts.iter().map(ResponsePart::len).sum()
     }
 
-    /// Whether the body is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -90,7 +88,6 @@ impl ResponsePart {
         }
     }
 
-    /// Whether the part is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

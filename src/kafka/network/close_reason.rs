@@ -39,7 +39,6 @@ pub(crate) enum CloseReason {
         "a response was read too slowly while others waited for memory (highwater.memory.bytes)"
     )]
     SlowReader,
-    /// The TLS handshake failed.
     #[error("{0}")]
     Tls(#[from] TlsError),
     #[error(

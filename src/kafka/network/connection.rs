@@ -277,7 +277,8 @@ impl Connection {
 
     /// A shard that is being adopted drops the commands whose connections have been closed.
     fn may_wait_for_shard_since(&self) -> Option<Duration> {
-        self.responses.awaits_coordinator_since().filter(|_| self.dispatch.leaders_can_move())
+        let since = self.responses.awaits_coordinator_since()?;
+        self.dispatch.leaders_can_move().then_some(since)
     }
 
     /// True if a request still waits for data or a shard well after its client stopped sending.

@@ -12,7 +12,6 @@ pub enum ShutdownMode {
     Running,
     /// Complete the in-flight requests, then close.
     Drain,
-    /// Close immediately.
     Abort,
 }
 

@@ -58,7 +58,6 @@ pub enum FrameError {
     Http,
 }
 
-/// Reads the frames of one connection.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -80,7 +79,6 @@ struct RetiredBuffer {
     _permit: BytePermit,
 }
 
-/// The limits on the length of a frame.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameLimits {
     /// `socket.request.max.bytes`.

@@ -24,7 +24,6 @@ impl RequestHead {
     /// them.
     const TAGS_MAX: usize = 1024;
 
-    /// Parses the start of a frame.
     pub fn parse(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame, false);
         Ok(Self { key: reader.int16()?, version: reader.int16()?, correlation_id: reader.int32()? })
@@ -45,7 +44,6 @@ impl RequestHead {
     }
 }
 
-/// A response header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHead {
     pub correlation_id: i32,

@@ -37,7 +37,6 @@ pub enum IdleAction {
     Close,
 }
 
-/// The idle timer of one connection.
 #[derive(Debug)]
 pub struct IdleTimer {
     timer: Pin<Box<Sleep>>,
@@ -73,7 +72,6 @@ impl IdleTimer {
         }
     }
 
-    /// Records activity.
     pub fn touch(&mut self) {
         self.active = true;
         if self.is_released {

@@ -20,7 +20,6 @@ const BUDGET_BYTES_PER_CONNECTION: usize = 32 * 1024;
 /// The connections that even the smallest budget allows.
 const CONNECTIONS_MIN: usize = 256;
 
-/// Counts connections.
 #[derive(Debug)]
 pub struct ConnectionLimits {
     settings: Arc<DynamicConfig>,

@@ -48,7 +48,6 @@ impl BoundListeners {
     }
 }
 
-/// Binds all listeners of `settings`.
 pub async fn bind(settings: &BrokerSettings) -> Result<BoundListeners, BindError> {
     let mut bound = BoundListeners { sockets: Vec::new(), addresses: Vec::new(), faults: None };
     for listener in &settings.listeners {

@@ -85,7 +85,6 @@ enum QueuedResponse {
     Later(Pending),
 }
 
-/// The result of polling the queue.
 #[derive(Debug)]
 pub enum Progress {
     /// Progress was made, so more requests may be started.

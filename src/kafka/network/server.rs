@@ -41,7 +41,6 @@ const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 /// How long to wait for aborted connections, each of which needs only one poll.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running socket server.
 #[derive(Debug)]
 pub struct Server {
     stop: Shutdown,
@@ -148,7 +147,6 @@ impl Server {
         }
     }
 
-    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.connections.open.len()
     }
@@ -342,7 +340,6 @@ fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_keepalive(true)
 }
 
-/// An error from `accept`.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to accept a connection: {0}; retrying")]
 struct AcceptError(io::Error);

@@ -91,5 +91,5 @@ fn field_position(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
         | "ListGroups" | "DeleteTopics" => (1, Some(0)),
         _ => (0, Some(0)),
     };
-    position.filter(|_| version >= since)
+    if version >= since { position } else { None }
 }

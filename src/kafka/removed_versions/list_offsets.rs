@@ -47,8 +47,9 @@ pub(super) fn handle(request: RequestContext) -> HandlerResult {
         *denied = allowed.err();
         let Ok(allowed) = allowed else { continue };
         for partition in partitions {
-            let lookup = |query| allowed.offset_lookup(partition.index, LeaderEpoch::NONE, query);
-            lookups.extend(partition.queries().map(lookup));
+            for query in partition.queries() {
+                lookups.push(allowed.offset_lookup(partition.index, LeaderEpoch::NONE, query));
+            }
         }
     }
     let run_lookups = move || session.list_offsets(lookups, Isolation::ReadUncommitted);

@@ -29,8 +29,8 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The route for a removed version of the API of `current`, if it can be served.
 pub(super) fn route(current: Route, version: i16) -> Option<Route> {
     let is_removed = (0..*current.api.versions.start()).contains(&version);
-    let handler = handler(current.api.key).filter(|_| is_removed)?;
-    Some(Route { handler, ..current })
+    let handler = handler(current.api.key)?;
+    is_removed.then_some(Route { handler, ..current })
 }
 
 fn handler(key: i16) -> Option<Handler> {

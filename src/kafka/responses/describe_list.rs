@@ -70,8 +70,8 @@ pub fn respond<E: Entries>(
     entries: E,
     keys: Vec<E::Key>,
 ) -> Outcome {
-    let sized = |keys| (entries.size(session, &keys), keys);
-    let unsent: VecDeque<_> = keys.into_iter().map(sized).collect();
+    let unsent: VecDeque<_> =
+        keys.into_iter().map(|keys| (entries.size(session, &keys), keys)).collect();
     let window_bytes_max = session.response_memory().limit_bytes() / WINDOW_SHARE;
     let bytes = memory_bytes(session, unsent.iter().map(|(size, _)| *size), window_bytes_max);
     let mut list = ListBuilder {

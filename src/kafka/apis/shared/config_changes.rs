@@ -20,7 +20,6 @@ pub(crate) struct RequestedChange {
     pub(crate) change: KeyChange,
 }
 
-/// One resource of the response.
 pub(crate) struct ChangeResult {
     pub(crate) resource_type: i8,
     pub(crate) name: String,

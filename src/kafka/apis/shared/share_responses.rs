@@ -25,7 +25,6 @@ const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 const HEAD_BYTES: usize = 32;
 const PARTITION_BYTES: usize = 72;
 
-/// The layout of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
     Fetch,
@@ -34,7 +33,6 @@ pub enum Layout {
     AcknowledgeWithoutLockTimeout,
 }
 
-/// Serves a request.
 pub fn serve(session: &Session, request: Decoded<'_>, layout: Layout) -> Outcome {
     let step = request
         .map_or_else(|error| Step::Now(Err(error)), |request| session.share_request(request));

@@ -42,7 +42,7 @@ pub(super) fn token(token: Vec<u8>, lifetime: Option<Duration>, framing: Framing
     let Framing::Authenticate(version) = framing else {
         return Ok(BytesMut::from(&token[..]).into());
     };
-    let lifetime = lifetime.filter(|_| version >= 1).unwrap_or_default();
+    let lifetime = if version >= 1 { lifetime.unwrap_or_default() } else { Duration::ZERO };
     let response = SaslAuthenticateResponse::default()
         .with_auth_bytes(token.into())
         .with_session_lifetime_ms(i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX));
