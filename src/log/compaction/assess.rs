@@ -22,7 +22,6 @@ pub struct CleanerState {
     pub now: Timestamp,
 }
 
-/// The result of [`assess`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Assessment {
     /// The range whose keys a round would map; empty if there is nothing to do.

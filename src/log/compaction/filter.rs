@@ -30,7 +30,6 @@ use super::superseded::Superseded;
 use super::transactions::{CleanedTransactions, MarkerRetention};
 use crate::loss::covers_loss;
 
-/// The parameters of one round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules<'r> {
     /// When the round began.
@@ -62,7 +61,6 @@ pub(super) enum FilterError {
     Rewrite(#[from] rewrite::RewriteError),
 }
 
-/// Statistics of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanerStats {
     /// Bytes of batches read.
@@ -71,7 +69,6 @@ pub struct CleanerStats {
     pub bytes_kept: u64,
     /// Records read, excluding those of aborted transactions.
     pub records_read: u64,
-    /// Records retained.
     pub records_kept: u64,
 }
 

@@ -80,7 +80,6 @@ pub(super) enum InsertError {
     Memory,
 }
 
-/// The key map of one cleaning round.
 #[derive(Debug)]
 pub(super) struct KeyMap {
     limits: KeyMapLimits,
@@ -98,7 +97,6 @@ impl KeyMap {
         Self { limits, budget, seed, slots: Vec::new(), used: 0, permit: None }
     }
 
-    /// Number of keys.
     pub(super) fn len(&self) -> usize {
         self.used
     }

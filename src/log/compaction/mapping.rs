@@ -30,7 +30,6 @@ pub(super) struct Mapping<'m> {
     pub(super) found: Vec<RecordKey>,
 }
 
-/// The destination of the keys.
 pub(super) enum Target<'m> {
     /// The key map; superseded offsets are marked in this bitmap.
     Map(&'m mut Superseded),
@@ -38,7 +37,6 @@ pub(super) enum Target<'m> {
     Spill(&'m mut Spill),
 }
 
-/// The key of one record.
 pub(super) struct RecordKey {
     hash: KeyHash,
     offset: Offset,
@@ -49,7 +47,6 @@ pub(super) struct RecordKey {
 /// The map became full within a batch.
 struct MapFull(InsertError);
 
-/// The progress of the pass.
 struct Progress {
     /// The offset after the last batch whose keys are all in the map.
     end: Offset,

@@ -53,7 +53,6 @@ pub struct DirtyRange {
     pub to: Offset,
 }
 
-/// The memory limits of a round.
 #[derive(Clone, Copy, Debug)]
 pub struct CleaningLimits {
     pub keys: KeyMapLimits,
@@ -71,7 +70,6 @@ pub trait Throttler: Debug {
     fn has_read(&self, _bytes: u64) {}
 }
 
-/// The work has been cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cancelled;
 
@@ -112,7 +110,6 @@ pub enum CleanError {
 }
 
 impl CleanError {
-    /// Classifies a write error.
     pub fn from_write(error: io::Error) -> Self {
         if is_resource_exhausted(&error) { Self::NoRoom } else { Self::Write(error) }
     }

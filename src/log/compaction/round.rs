@@ -23,7 +23,6 @@ use super::{CleanError, CleaningLimits, DirtyRange, Throttler};
 use crate::round_mark;
 use crate::segment::Segment;
 
-/// A cleaning round in progress.
 #[derive(Debug)]
 pub struct Round {
     source: CleaningSource,
@@ -127,7 +126,6 @@ impl Round {
         round_mark::remove_up_to(self.source.env.files.as_ref(), &self.source.directory, self.end())
     }
 
-    /// The statistics so far.
     pub fn stats(&self) -> CleanerStats {
         self.stats
     }

@@ -11,7 +11,6 @@ use highwater_env::{ByteBudget, BytePermit};
 use highwater_records::batch::BatchHeader;
 use highwater_types::Offset;
 
-/// Bits per word.
 const WORD_BITS: u64 = u64::BITS as u64;
 /// The size of the first allocation, in words.
 const WORDS_MIN: usize = 1 << 10;
@@ -35,7 +34,6 @@ impl Superseded {
         Self { from, words: Vec::new(), words_max, budget, permit: None }
     }
 
-    /// Marks the record at `offset` as superseded.
     pub(super) fn mark(&mut self, offset: Offset) {
         let Some((word, bit)) = self.locate(offset) else { return };
         if word >= self.words.len() && !self.grow(word + 1) {

@@ -66,7 +66,6 @@ impl FutureLog {
         leftovers.try_for_each(|entry| self.target.remove(&directory.join(&entry.name)))
     }
 
-    /// The directory of the future log.
     pub fn directory(&self) -> &Arc<Path> {
         &self.target.directory
     }

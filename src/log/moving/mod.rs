@@ -62,7 +62,6 @@ impl Log {
 }
 
 impl CopySource {
-    /// The log start offset of the snapshot.
     pub fn log_start_offset(&self) -> highwater_types::Offset {
         self.view.log_start
     }

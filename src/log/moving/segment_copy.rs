@@ -14,7 +14,6 @@ use crate::segment::{FileKind, SegmentFiles, SegmentFilesRef, Suffix, file_name}
 /// The size of each read and write.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// One segment of a future log.
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
     /// The source files, which stay the same when the active segment is sealed.

@@ -22,7 +22,6 @@ const NO_SEQUENCE: i32 = -1;
 /// The highest producer epoch, which the end of a transaction cannot bump.
 const MAX_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
-/// The result of a successful check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendCheck {
     New,
@@ -117,11 +116,12 @@ impl ProducerState {
     ) -> Result<(), AppendError> {
         let current = self.get_or_unknown(header.producer_id);
         current.check_marker_epoch(header, version, at)?;
-        let marker = marker.filter(|_| !Mistake::MarkerWithoutCoordinatorEpoch.is_planted());
-        let Some(marker) = marker.filter(|new| new.coordinator_epoch < current.coordinator_epoch)
-        else {
+        let Some(marker) = marker else { return Ok(()) };
+        if Mistake::MarkerWithoutCoordinatorEpoch.is_planted()
+            || marker.coordinator_epoch >= current.coordinator_epoch
+        {
             return Ok(());
-        };
+        }
         Err(AppendError::CoordinatorFenced(format!(
             "Invalid coordinator epoch for producer {} at offset {at}: {} (zombie), {} (current)",
             header.producer_id, marker.coordinator_epoch, current.coordinator_epoch

@@ -143,7 +143,6 @@ pub struct IdleCensus {
     bytes_by_idle_class: BTreeMap<Seconds, usize>,
 }
 
-/// The selection of producers to evict.
 #[derive(Debug)]
 pub struct Eviction {
     now: Seconds,

@@ -61,7 +61,6 @@ impl RecentBatch {
     }
 }
 
-/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ProducerStateEntry {
     pub(super) epoch: ProducerEpoch,
@@ -89,7 +88,6 @@ impl CompletedTransaction {
     }
 }
 
-/// The state of all producers of a partition.
 #[derive(Debug, Default)]
 pub(super) struct ProducerState {
     table: ProducerTable,

@@ -22,7 +22,10 @@ pub(crate) fn replay(
     producer_state.note_replay(segment.files.modified()?);
     let mut scan = segment.scan_once(from, len)?;
     while let Some(start) = scan.next()?.filter(|start| start.base_offset < to) {
-        let Some(header) = start.header.filter(|_| start.last_offset >= from) else { continue };
+        let Some(header) = start.header else { continue };
+        if start.last_offset < from {
+            continue;
+        }
         producer_state.apply(&header, start.read_marker(scan.file().as_ref())?);
         end = start.last_offset.plus(1);
     }

@@ -22,13 +22,11 @@ use crate::validation::verification_guard::VerificationGuard;
 #[error("the partition has seen a newer epoch of this producer")]
 pub struct StaleEpoch;
 
-/// The pending verifications of one partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Verifications {
     by_id: HashMap<ProducerId, VerificationEntry>,
 }
 
-/// The pending verification of one producer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VerificationEntry {
     pub(crate) guard: VerificationGuard,

@@ -12,7 +12,6 @@ use crate::segment::access::Access;
 use crate::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};
 
-/// What to read.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchQuery {
     /// At or above the log start offset, and below the end of `limit`.
@@ -23,7 +22,6 @@ pub struct BatchQuery {
     pub isolation: Isolation,
 }
 
-/// One batch of a read.
 #[derive(Clone, Debug)]
 pub struct BatchSpan {
     pub offsets: Range<Offset>,

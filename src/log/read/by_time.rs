@@ -152,7 +152,9 @@ impl LogView {
         let mut batches = 0;
         while let Some(segment) = self.segments.get(number) {
             let end = self.segment_len(number);
-            if let Some(remote) = segment.files.remote().filter(|_| end > 0) {
+            if let Some(remote) = segment.files.remote()
+                && end > 0
+            {
                 return Ok(Some(remote.entry.largest_timestamp)
                     .filter(|timestamp| *timestamp > Timestamp::NONE));
             }

@@ -21,7 +21,6 @@ pub struct LogEntry<'a> {
     pub kind: LogEntryKind<'a>,
 }
 
-/// The content of a [`LogEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEntryKind<'a> {
     /// A data record; a key or value of `None` is null.

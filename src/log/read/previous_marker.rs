@@ -95,7 +95,8 @@ impl LogView {
             while let Some(batch) = scan.next()? {
                 batch.header.iter().for_each(|header| markers.visit(header));
                 if batch.base_offset >= offset {
-                    return Ok(markers.time_of(producer).filter(|_| batch.base_offset == offset));
+                    let time = markers.time_of(producer);
+                    return Ok(if batch.base_offset == offset { time } else { None });
                 }
             }
         }

@@ -21,7 +21,6 @@ use crate::segment::txn_index::open_transactions::OpenTransactions;
 use crate::segment::txn_index::reader::EntryReader;
 use crate::segment::txn_index::state::{Trust, Verified};
 
-/// The result of a comparison.
 enum Comparison {
     /// The index is correct, and these transactions are open at the end of the segment.
     Matches(OpenTransactions),

@@ -149,7 +149,9 @@ impl LogView {
             }
             let marker = batch.read_marker(scan.inner().file().as_ref())?;
             let is_abort = marker.is_some_and(|marker| marker.outcome == TransactionResult::Abort);
-            if let Some(first_offset) = open.remove(producer_id).filter(|_| is_abort) {
+            if let Some(first_offset) = open.remove(producer_id)
+                && is_abort
+            {
                 aborted.push(AbortedEntry {
                     producer_id,
                     first_offset,

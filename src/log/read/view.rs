@@ -14,7 +14,6 @@ use crate::leader_epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::segment::{LargestTimestamp, SegmentList};
 use crate::tail::Tail;
 
-/// A consumer's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Up to the high watermark.
@@ -28,7 +27,6 @@ pub enum Isolation {
 pub struct ReadLimit {
     /// Exclusive end: high watermark or last stable offset.
     pub end: Offset,
-    /// Maximum bytes to return.
     pub bytes_max: usize,
     /// Return the first batch even if it is larger than `bytes_max`.
     pub first_batch_whole: bool,
@@ -60,7 +58,6 @@ pub struct OffsetAtTime {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the log start offset or beyond the log end offset.
@@ -144,7 +141,6 @@ impl LogView {
         self.segments.sealed_bytes + self.active_len
     }
 
-    /// The length of segment `number` in bytes.
     pub(crate) fn segment_len(&self, number: usize) -> u64 {
         self.segments.sealed.get(number).map_or(self.active_len, |segment| segment.sealed_len)
     }

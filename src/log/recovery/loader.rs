@@ -47,7 +47,6 @@ impl SyncFailed {
     }
 }
 
-/// The result of recovery.
 #[derive(Debug)]
 pub(crate) struct LoadedLog {
     pub(crate) sealed: Vec<Arc<Segment>>,

@@ -59,7 +59,6 @@ pub enum LogStartCheckpoint {
     Lost,
 }
 
-/// The arguments for opening a log.
 #[derive(Clone, Debug)]
 pub struct OpenLog {
     pub env: Env,

@@ -13,7 +13,6 @@ use crate::producer_state::replay::replay;
 use crate::segment::Segment;
 
 impl Recovery<'_> {
-    /// Returns the producer state at the base offset of a segment.
     pub(crate) fn producer_state_at_base(
         &mut self,
         base_offset: Offset,
@@ -30,7 +29,6 @@ impl Recovery<'_> {
         )
     }
 
-    /// Returns the producer state at the log end offset.
     pub(crate) fn producer_state_at_end(
         &mut self,
         log_end_offset: Offset,

@@ -42,7 +42,6 @@ impl SnapshotFiles {
         }
     }
 
-    /// The offset of the newest snapshot.
     pub(crate) fn newest(&self) -> Option<Offset> {
         self.offsets.last().copied()
     }

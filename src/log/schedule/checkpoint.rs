@@ -94,8 +94,10 @@ impl Checkpoint {
 
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
         let from = &mut Reader::new(verified(bytes)?, false);
-        let checkpoint = Self::read(from).filter(|_| from.remaining() == 0);
-        checkpoint.ok_or_else(|| damage("the checkpoint is malformed or has a newer version"))
+        match Self::read(from) {
+            Some(checkpoint) if from.remaining() == 0 => Ok(checkpoint),
+            _ => Err(damage("the checkpoint is malformed or has a newer version")),
+        }
     }
 
     fn read(from: &mut Reader<'_>) -> Option<Self> {

@@ -54,9 +54,11 @@ pub(super) fn read_transaction(
     mut visit: impl FnMut(&StoredBatch<'_>) -> io::Result<()>,
 ) -> io::Result<Offset> {
     let mut next = offsets.end;
-    let is_own = |header: BatchHeader| header.is_transactional() && header.producer_id == producer;
     for (_, batch) in whole_batches(&read_batches(view, offsets)?)? {
-        if batch.header().is_some_and(is_own) {
+        if let Some(header) = batch.header()
+            && header.is_transactional()
+            && header.producer_id == producer
+        {
             visit(&batch)?;
         }
         next = batch.last_offset().plus(1);

@@ -120,7 +120,7 @@ impl ScheduleIndex {
             Control::Event(event) => self.apply_event(event),
             Control::Marker(outcome) => {
                 let first = self.state.open.remove(&producer);
-                let committed = first.filter(|_| outcome == TransactionResult::Commit);
+                let committed = if outcome == TransactionResult::Commit { first } else { None };
                 self.state.commit = committed.map(|first| (producer, first));
                 if committed.is_none() {
                     self.undecided.remove(producer);

@@ -37,7 +37,6 @@ const UNCOUNTED_ENTRIES: usize = 16;
 /// The memory of an entry in both indexes. Their capacity doubles.
 const ENTRY_BYTES: usize = 24;
 
-/// The active segment, owned by the appender.
 #[derive(Debug)]
 pub(crate) struct ActiveSegment {
     pub(crate) segment: Arc<Segment>,

@@ -35,7 +35,6 @@ impl BatchReader {
         Self { read_bytes, ..self }
     }
 
-    /// The position of the next batch.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }

@@ -60,9 +60,10 @@ pub(crate) fn file_name(base_offset: Offset, kind: FileKind) -> String {
 /// Parses the base offset at the start of a segment file's name.
 pub(crate) fn base_offset_of(name: &String) -> Option<Offset> {
     let digits = name.get(..20)?;
-    let named =
-        digits.bytes().all(|b| b.is_ascii_digit()) && name.as_bytes().get(20) == Some(&b'.');
-    let base_offset = digits.parse().ok().filter(|_| named).map(Offset::new)?;
+    if !digits.bytes().all(|b| b.is_ascii_digit()) || name.as_bytes().get(20) != Some(&b'.') {
+        return None;
+    }
+    let base_offset = Offset::new(digits.parse().ok()?);
     debug_assert!(name.starts_with(&file_name(base_offset, FileKind::Log)[..20]));
     Some(base_offset)
 }

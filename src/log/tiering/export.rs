@@ -135,7 +135,10 @@ impl LogView {
         };
         let mut offsets = from..from;
         let mut bytes = Vec::new();
-        for (number, _) in self.segments.iter_from(from).filter(|_| from < self.log_end) {
+        for (number, _) in self.segments.iter_from(from) {
+            if from >= self.log_end {
+                break;
+            }
             let mut reader = self.batches_from(number, from)?;
             while let Some((_, batch)) = reader.next()? {
                 batch.verify().map_err(|damage| invalid(offsets.end, damage))?;

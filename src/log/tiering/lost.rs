@@ -142,7 +142,8 @@ impl Survey<'_> {
             let is_invalid = self.invalid.contains(&segment.base_offset);
             let found =
                 defect(&self.store, &object, segment, size, inspection.check, follows_loss)?;
-            match found.or(size.filter(|_| is_invalid).map(Defect::InvalidBatch)) {
+            let invalid_batch = if is_invalid { size.map(Defect::InvalidBatch) } else { None };
+            match found.or(invalid_batch) {
                 Some(defect) => self.add_damaged(segment, defect, since)?,
                 None => self.intact.push(Arc::clone(segment)),
             }

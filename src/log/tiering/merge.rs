@@ -41,7 +41,6 @@ pub(super) struct FailedMerge {
     retry_at: Timestamp,
 }
 
-/// The limits of a merged segment.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     bytes: u64,

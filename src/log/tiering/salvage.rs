@@ -231,9 +231,10 @@ impl<'a> Salvage<'a> {
         let concerns = |log: &LogId| adopted.is_none_or(|adopted| adopted.contains(log));
         match &damage.unverified {
             Some(Section::Batches { log, offsets, bytes, .. }) if is_in_batches(offsets, bytes) => {
-                let Some(log) = self.logs.get_mut(log).filter(|_| concerns(log)) else {
+                if !concerns(log) {
                     return Ok(());
-                };
+                }
+                let Some(log) = self.logs.get_mut(log) else { return Ok(()) };
                 log.skip_to(offsets.start, &self.doubt, emit)?;
                 return log.append(offsets.end, bytes, &damage.to_string(), emit);
             }

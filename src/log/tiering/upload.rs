@@ -56,7 +56,6 @@ pub struct Uploader<'a> {
 }
 
 impl Uploader<'_> {
-    /// Uploads segment `number` of the view.
     pub fn upload_sealed(&self, number: usize) -> Result<Uploaded, TierError> {
         // During an outage, this fails before anything is read.
         self.storage.confirm_ownership()?;

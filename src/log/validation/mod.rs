@@ -81,7 +81,6 @@ pub struct BatchRules {
 }
 
 impl BatchRules {
-    /// The rules of a topic.
     pub fn of(settings: &TopicSettings) -> Self {
         Self {
             max_message_bytes: settings.max_message_bytes,

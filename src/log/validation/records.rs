@@ -133,7 +133,6 @@ enum RecordError {
     TimestampType,
 }
 
-/// The record errors of a batch.
 #[derive(Debug, Default)]
 pub(super) struct RecordErrors {
     listed: Vec<(i32, String)>,

@@ -24,10 +24,8 @@ use crate::validation::{Origin, ValidatedBatch};
 
 /// Name of the file that ties a partition's directory to its topic.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// Name of the leader epoch checkpoint.
 pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
-/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The offset of the first record; for a duplicate, that of the original.
@@ -94,7 +92,6 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the leader epoch checkpoint.
     pub(crate) fn save_leader_epochs(&mut self) -> io::Result<()> {
         self.write_files_atomically(&[(
             LEADER_EPOCH_CHECKPOINT,

@@ -20,7 +20,6 @@ const INTERVAL_BYTES: u64 = 1 << 20;
 /// Two are kept because the newest may still be above the recovery point.
 const KEPT_MAX: usize = 2;
 
-/// The interim snapshots of a log.
 #[derive(Debug, Default)]
 pub(crate) struct InterimSnapshots {
     /// Oldest first.

@@ -88,7 +88,6 @@ pub struct Log {
     pub(crate) remote: Option<Box<RemotePart>>,
 }
 
-/// The error that failed the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     kind: io::ErrorKind,
@@ -184,7 +183,6 @@ impl Log {
         self.unlisted_below = Offset::ZERO;
     }
 
-    /// The base offset of the active segment.
     pub fn active_base_offset(&self) -> Offset {
         self.segments.active.base_offset
     }
@@ -257,7 +255,6 @@ impl Log {
         self.recovery_point
     }
 
-    /// Applies new topic settings.
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>) {
         if self.settings.cleanup_policy.compact {
             self.formerly_compacted_to = self.log_end_offset;
@@ -341,7 +338,6 @@ impl Log {
         }
     }
 
-    /// The file system that stores the log.
     pub fn file_system(&self) -> Arc<dyn FileSystem> {
         Arc::clone(&self.env.files)
     }

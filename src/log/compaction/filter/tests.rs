@@ -62,7 +62,6 @@ fn bits_from(from: i64) -> Superseded {
     Superseded::new(Offset::new(from), 1 << 10, ByteBudget::new(1 << 20))
 }
 
-/// The state of a round.
 struct Fixture {
     keys: KeyMap,
     superseded: Superseded,

@@ -72,7 +72,6 @@ impl Blocks {
         self.last_stable_offset = Some(entry.last_stable_offset);
     }
 
-    /// The offset of the last abort marker.
     pub(crate) fn last_marker(&self) -> Option<Offset> {
         self.blocks.last().map(|block| block.last_marker)
     }

@@ -104,7 +104,9 @@ impl RebuiltTxnIndex {
     /// Returns the entries that overlap `range`. Fails if a corrupt batch hides the outcome of a
     /// transaction in it.
     pub(crate) fn overlapping(&self, range: &Range<Offset>) -> io::Result<Vec<AbortedEntry>> {
-        if let Some(corrupt) = self.corrupt.filter(|_| self.stable_to < range.end) {
+        if let Some(corrupt) = self.corrupt
+            && self.stable_to < range.end
+        {
             return Err(corrupt.into());
         }
         let blocks = self.blocks.overlapping(range).into_iter();

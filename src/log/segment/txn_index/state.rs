@@ -15,7 +15,6 @@ use super::open_transactions::OpenTransactions;
 use super::reader::RebuiltTxnIndex;
 use crate::segment::{FileKind, Segment};
 
-/// The transaction index of one segment.
 #[derive(Debug)]
 pub(crate) struct TxnIndex {
     /// No marker above this offset aborts a transaction.

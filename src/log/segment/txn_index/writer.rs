@@ -84,7 +84,10 @@ impl TxnIndexWriter {
 
     /// Takes the file if entries were committed since the last call.
     pub(crate) fn take_unsynced(&mut self) -> Option<UnsyncedTxnIndex> {
-        let opened = self.opened.as_ref().filter(|_| self.is_unsynced)?;
+        if !self.is_unsynced {
+            return None;
+        }
+        let opened = self.opened.as_ref()?;
         self.is_unsynced = false;
         let is_new = std::mem::take(&mut self.is_new);
         Some(UnsyncedTxnIndex { file: Arc::clone(&opened.file), is_new })

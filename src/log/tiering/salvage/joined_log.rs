@@ -138,7 +138,7 @@ impl JoinedLog {
         appended: &[Vec<u8>],
         emit: Emit<'_>,
     ) -> io::Result<Vec<Loss>> {
-        let common_doubt = doubt.last_cause.clone().filter(|_| self.may_be_longer(doubt));
+        let common_doubt = if self.may_be_longer(doubt) { doubt.last_cause.clone() } else { None };
         if let Some(cause) = self.own_doubt.take().or(common_doubt) {
             self.add_loss(None, &cause, Markers::Possible);
             self.leave_out(SKIPPED_OFFSETS, emit)?;
@@ -208,8 +208,11 @@ impl JoinedLog {
     }
 
     fn add_loss(&mut self, end: Option<Offset>, cause: &str, markers: Markers) {
-        let undecided = self.open_transactions.iter().filter(|_| markers == Markers::Possible);
-        let undecided = undecided.copied().collect();
+        let undecided = if markers == Markers::Possible {
+            self.open_transactions.iter().copied().collect()
+        } else {
+            Vec::new()
+        };
         self.losses.push(Loss { start: self.end, end, cause: cause.to_owned(), undecided });
     }
 
