@@ -11,7 +11,6 @@
 
 use highwater_types::{PartitionIndex, TopicName, TopicPartition, Uuid};
 
-/// Directory of the metadata log.
 pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 
 /// Makes Kafka refuse a log directory whose journal has not been replayed.
@@ -51,10 +50,12 @@ impl DirectoryName {
         }
         if let Some(stem) = name.strip_suffix("-future") {
             // The topic name of a future log is never truncated.
-            let partition = stem.rsplit_once('.').map(|(partition, _)| partition);
-            let partition =
-                partition.filter(|_| is_marked_partition(stem)).and_then(parse_partition);
-            return partition.map_or(Self::Alien, Self::Future);
+            return match stem.rsplit_once('.') {
+                Some((partition, _)) if is_marked_partition(stem) => {
+                    parse_partition(partition).map_or(Self::Alien, Self::Future)
+                }
+                _ => Self::Alien,
+            };
         }
         for (suffix, kind) in [("-delete", Self::Delete), ("-stray", Self::Stray)] {
             if let Some(stem) = name.strip_suffix(suffix) {

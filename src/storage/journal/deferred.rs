@@ -21,7 +21,6 @@ use super::{FILE_NAMES, JournalDamage};
 const PREFIX: &str = "highwater-journal.deferred.";
 const MARK_INFIX: &str = ".deferred.";
 
-/// The deferred journal of one run.
 #[derive(Debug, Default)]
 pub struct DeferredJournal {
     pub broker_epoch: i64,

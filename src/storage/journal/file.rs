@@ -34,7 +34,6 @@ const FIRST_LEN_BYTES: u64 = 32 << 10;
 /// The smallest unit that a disk writes whole.
 const SECTOR_BYTES: usize = 512;
 
-/// The limits of a journal file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FileLimits {
     /// A file with this many bytes of blocks is full.

@@ -54,7 +54,6 @@ const TOTAL_BYTES_MIN: u64 = 128 << 10;
 /// The journal takes at most this fraction of its volume, which retention could not free.
 const VOLUME_FRACTION: u64 = 20;
 
-/// The arguments of [`Journal::new`].
 #[derive(Clone, Debug)]
 pub struct JournalSettings {
     /// The limit for both files together. With 0, nothing is journaled.

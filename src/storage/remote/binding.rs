@@ -227,7 +227,6 @@ struct Claim {
     file: MirroredFile,
     state: State,
     renewed_at: Option<Duration>,
-    /// The number of the last renewal that has succeeded.
     last_renewal: u64,
 }
 
@@ -376,7 +375,7 @@ pub fn find_other_owner(
 
 fn generation_of(claim: &str) -> Option<u64> {
     let (generation, _) = claim.strip_prefix(CLAIMS)?.strip_prefix('/')?.split_once('-')?;
-    u64::from_str_radix(generation, 16).ok().filter(|_| generation.len() == 16)
+    if generation.len() == 16 { u64::from_str_radix(generation, 16).ok() } else { None }
 }
 
 impl State {

@@ -40,8 +40,9 @@ impl Overlay {
         let head_len = head.as_ref().map_or(0, |(_, head)| head.end - head.start);
         let in_rest = |position: u64| position.saturating_sub(head_len).min(rest.len() as u64);
         let rest = rest.slice(in_rest(range.start) as usize..in_rest(range.end) as usize);
-        let Some((source, head)) = head.as_ref().filter(|_| range.start < head_len) else {
-            return Some(Box::pin(async { Ok(rest) }));
+        let (source, head) = match head.as_ref() {
+            Some((source, head)) if range.start < head_len => (source, head),
+            _ => return Some(Box::pin(async { Ok(rest) })),
         };
         let in_source = head.start + range.start..head.start + range.end.min(head_len);
         let head = self.below.objects.get(source, in_source);

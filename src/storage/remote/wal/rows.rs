@@ -66,9 +66,10 @@ impl<'a> Rows<'a> {
 
     /// Returns `None` if the object was not listed. Blocks.
     pub(super) fn read(&mut self, number: u64) -> Result<Option<Bytes>, StoreError> {
-        let Some(wal_store) = self.store.wal_store().filter(|_| self.contains(number)) else {
+        let Some(wal_store) = self.store.wal_store() else { return Ok(None) };
+        if !self.contains(number) {
             return Ok(None);
-        };
+        }
         if !self.read_ahead.contains_key(&number) {
             let mut run = Sizes::new();
             let mut bytes = 0;
