@@ -210,7 +210,6 @@ pub fn codec_of(attributes: i16) -> Result<Codec, UnknownCodec> {
     }
 }
 
-/// Encodes the attributes field.
 pub fn encode_attributes(
     codec: Codec,
     timestamp_type: TimestampType,

@@ -116,7 +116,6 @@ impl BatchBuilder {
         self.max_timestamp = self.max_timestamp.max(timestamp);
     }
 
-    /// Number of records.
     pub fn count(&self) -> i32 {
         self.count
     }

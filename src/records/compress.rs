@@ -68,7 +68,6 @@ pub enum DecompressError {
     TooLarge { limit: usize },
 }
 
-/// An incremental decompressor.
 pub struct Decompressor<'a>(Stream<'a>);
 
 enum Stream<'a> {
@@ -80,7 +79,6 @@ enum Stream<'a> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// Starts to decompress `input`.
     pub fn new(codec: Codec, input: &'a [u8]) -> Result<Self, DecompressError> {
         Ok(Self(match codec {
             Codec::None => Stream::Uncompressed(input),

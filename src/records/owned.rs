@@ -5,7 +5,6 @@ use highwater_types::{Offset, Timestamp};
 /// A record header: a name and a nullable value.
 pub type OwnedHeader = (String, Option<Vec<u8>>);
 
-/// A decoded record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedRecord {
     pub offset: Offset,

@@ -41,7 +41,6 @@ pub enum ReadRecordError {
     /// The records are malformed or contradict the header.
     #[error(transparent)]
     Damage(#[from] RecordDamage),
-    /// The codec is unknown.
     #[error(transparent)]
     Codec(#[from] UnknownCodec),
     /// Decompression failed or exceeded the limit.
@@ -50,7 +49,6 @@ pub enum ReadRecordError {
     /// A record is larger than allowed once it is decompressed. The text is Kafka's.
     #[error("Invalid record size: {size} exceeds the configured maximum record size of {limit}.")]
     RecordTooLarge {
-        /// The declared size.
         size: usize,
         /// `max.decompressed.message.bytes`.
         limit: usize,

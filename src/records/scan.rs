@@ -45,8 +45,9 @@ pub enum FramingError {
 /// Determines the length of the batch at the start of `bytes`.
 pub fn frame(bytes: &[u8]) -> Framing {
     // Kafka parses a stored batch only if more than 17 bytes remain; no complete batch is shorter.
-    let Some(prefix) = bytes.first_chunk::<MAGIC_END>().filter(|_| bytes.len() > MAGIC_END) else {
-        return Framing::Partial(MAGIC_END + 1);
+    let prefix = match bytes.first_chunk::<MAGIC_END>() {
+        Some(prefix) if bytes.len() > MAGIC_END => prefix,
+        _ => return Framing::Partial(MAGIC_END + 1),
     };
     let size = i32::from_be_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
     if size < LENGTH_MIN[0] {
@@ -111,7 +112,6 @@ impl<'a> StoredBatch<'a> {
         Offset::new(self.i64_at(0))
     }
 
-    /// Offset of the last record.
     pub fn last_offset(&self) -> Offset {
         self.header().map_or_else(|| self.offset_field(), |header| header.last_offset())
     }

@@ -130,7 +130,11 @@ impl Route {
 }
 
 fn origin_in<'a>(header: &[u8], value: Option<&'a [u8]>) -> Option<&'a str> {
-    let topic = str::from_utf8(value.filter(|_| ORIGIN_HEADERS.contains(&header))?).ok()?;
+    let value = value?;
+    if !ORIGIN_HEADERS.contains(&header) {
+        return None;
+    }
+    let topic = str::from_utf8(value).ok()?;
     TopicName::new(topic).is_ok().then_some(topic)
 }
 
@@ -206,8 +210,8 @@ impl Guid {
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.replace('-', "");
         let is_valid = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        let number = u128::from_str_radix(&digits, 16).ok().filter(|_| is_valid)?;
-        Some(Self(number.to_be_bytes()))
+        let number = u128::from_str_radix(&digits, 16).ok()?;
+        is_valid.then_some(Self(number.to_be_bytes()))
     }
 }
 

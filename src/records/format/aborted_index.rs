@@ -14,7 +14,6 @@ pub const ENTRY_LEN: usize = 34;
 
 const VERSION: i16 = 0;
 
-/// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedEntry {
     pub producer_id: ProducerId,

@@ -29,7 +29,6 @@ impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
         Self { raw: &self.raw[..entries.min(self.len())], ..self }
     }
 
-    /// Number of entries.
     pub fn len(&self) -> usize {
         self.raw.len()
     }
@@ -45,7 +44,6 @@ impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
         self.raw.iter().map(move |raw| E::decode(raw, base))
     }
 
-    /// The last entry.
     pub fn last(&self) -> Option<E> {
         self.iter().next_back()
     }

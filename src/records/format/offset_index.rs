@@ -15,7 +15,6 @@ use super::{absolute, field, relative};
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 8;
 
-/// An offset index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// Last offset of the batch.

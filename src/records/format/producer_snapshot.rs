@@ -44,7 +44,6 @@ pub enum SnapshotDamage {
     /// The file is shorter than the header.
     #[error("{0} bytes are too short for a producer snapshot")]
     TooShort(usize),
-    /// The version is unknown.
     #[error("version {0} is not supported")]
     Version(i16),
     /// The checksum does not match.
@@ -55,7 +54,6 @@ pub enum SnapshotDamage {
     Count { count: i32, bytes: usize },
 }
 
-/// Writes a snapshot.
 pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8> {
     let mut header = Header::new(producers.len());
     let mut bytes = Vec::with_capacity(HEADER_LEN + producers.len() * ENTRY_LEN);
@@ -68,7 +66,6 @@ pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8
     bytes
 }
 
-/// Reads a snapshot.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotDamage> {
     verify(bytes)?;
     Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
@@ -145,7 +142,6 @@ pub fn decode_entries(bytes: &[u8]) -> impl Iterator<Item = ProducerEntry> {
     bytes.as_chunks::<ENTRY_LEN>().0.iter().map(read)
 }
 
-/// Appends one entry.
 pub fn push(bytes: &mut Vec<u8>, producer: &ProducerEntry) {
     let transaction = producer.transaction_first_offset.unwrap_or(Offset::NONE);
     bytes.extend_from_slice(&producer.producer_id.get().to_be_bytes());

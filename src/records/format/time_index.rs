@@ -16,7 +16,6 @@ use super::{absolute, field, relative};
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 12;
 
-/// A time index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
     /// Largest timestamp up to and including that batch.
