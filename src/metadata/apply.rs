@@ -296,8 +296,8 @@ impl ImageBuilder {
 
     fn clear_elr(&mut self, topic: &str) {
         let all = topic.is_empty();
-        let named = |t: &&Arc<Topic>| all || t.name.as_str() == topic;
-        let ids: Vec<TopicId> = self.image.topics.values().filter(named).map(|t| t.id).collect();
+        let topics = self.image.topics.values().filter(|known| all || known.name.as_str() == topic);
+        let ids: Vec<TopicId> = topics.map(|known| known.id).collect();
         for id in ids {
             // A topic that this batch has removed has nothing to clear.
             let _ = self.draft(id);
@@ -472,7 +472,6 @@ impl ConfigResource {
         }
     }
 
-    /// Returns the resource type and name for a config record.
     pub fn to_type_and_name(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.to_string()),

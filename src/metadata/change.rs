@@ -39,7 +39,6 @@ pub struct ConfigChange {
 pub struct DirectoryAssignment {
     pub topic: TopicId,
     pub partition: PartitionIndex,
-    /// The new log directory.
     pub directory: DirectoryId,
 }
 

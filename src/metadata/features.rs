@@ -69,7 +69,6 @@ pub fn supported_levels(feature: &str, finalized: i16) -> RangeInclusive<i16> {
     min..=max.max(finalized)
 }
 
-/// The requested level of one feature.
 #[derive(Clone, Copy, Debug)]
 pub struct FeatureUpdate {
     pub level: i16,
@@ -86,7 +85,6 @@ pub enum UpgradeType {
     UnsafeDowngrade,
 }
 
-/// An update that is not allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUpdate {
     #[error("Invalid update version {level} for feature {feature}. {reason}")]

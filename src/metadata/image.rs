@@ -85,7 +85,6 @@ impl Topic {
 pub struct QuorumState {
     /// `kraft.version`: 0 static, 1 dynamic quorum.
     pub kraft_version: i16,
-    /// The voters of a dynamic quorum.
     pub voters: Vec<Voter>,
     /// The voters in the last leader election, for both static and dynamic quorums.
     pub electors: Vec<BrokerId>,
@@ -110,7 +109,6 @@ pub struct Image {
     pub configs: Arc<HashMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
     /// Finalized feature levels, without `kraft.version`: see [`Image::finalized_features`].
     pub features: Arc<BTreeMap<String, i16>>,
-    /// Broker registrations.
     pub brokers: Arc<BTreeMap<BrokerId, Arc<RegisterBroker>>>,
     /// The first producer id not yet allocated to a block.
     pub next_producer_id: ProducerId,

@@ -120,7 +120,7 @@ impl RegisterBroker {
 impl PartitionState {
     /// In a cluster, the write-ahead log that holds a partition while it has no leader.
     pub fn source_wal(&self) -> Option<WalId> {
-        let directory = self.directories.first().filter(|_| self.leader == NO_LEADER)?;
-        (!is_placeholder(*directory)).then(|| WalId::from(*directory))
+        let directory = self.directories.first()?;
+        (self.leader == NO_LEADER && !is_placeholder(*directory)).then(|| WalId::from(*directory))
     }
 }

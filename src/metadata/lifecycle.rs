@@ -26,7 +26,6 @@ const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 pub enum FormattedBy {
     /// Kafka 4.0 to 4.3, recognized by `bootstrap.checkpoint`.
     Kafka,
-    /// Highwater.
     Highwater,
 }
 

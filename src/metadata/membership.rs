@@ -82,7 +82,6 @@ pub enum MembershipError {
 #[derive(Debug)]
 pub struct Membership<'a> {
     pub image: &'a Image,
-    /// This node.
     pub node: BrokerId,
 }
 

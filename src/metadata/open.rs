@@ -112,7 +112,6 @@ pub enum OpenMetadataError {
     /// The log is valid but uses something that this release does not support.
     #[error("cannot start with the metadata in {}; nothing was changed: {}", .directory.display(), .refusals.join("; "))]
     CannotServe {
-        /// The directory of the metadata log.
         directory: PathBuf,
         /// Each cause with its remedy.
         refusals: Vec<String>,

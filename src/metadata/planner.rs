@@ -168,7 +168,6 @@ impl Planner {
         }
     }
 
-    /// Allocates the next block of producer ids.
     pub fn allocate_producer_ids(&mut self) -> Result<ProducerIdBlock, MetadataError> {
         let first = self.advance_producer_ids(PRODUCER_ID_BLOCK)?;
         Ok(ProducerIdBlock { first, count: PRODUCER_ID_BLOCK })

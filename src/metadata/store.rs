@@ -235,8 +235,7 @@ impl MetadataStore {
     pub fn set_feature_levels(&self, levels: &[FeatureLevel]) -> Result<(), MetadataError> {
         let before = Arc::clone(&self.image().features);
         self.append(levels.iter().cloned().map(MetadataRecord::FeatureLevel).collect())?;
-        let is_lowered = |new: &FeatureLevel| before.get(&new.name) > Some(&new.level);
-        if levels.iter().any(is_lowered) {
+        if levels.iter().any(|new| before.get(&new.name) > Some(&new.level)) {
             // An older Kafka fails on replaying the higher level, so a snapshot must replace it.
             self.snapshot_now();
         }
@@ -444,7 +443,9 @@ impl MetadataStore {
         if let Some(limit) = &mut *self.size_limit.lock() {
             limit.follow(&new);
         }
-        if let Some(authorizer) = self.authorizer().filter(|_| !changed.acls.is_empty()) {
+        if let Some(authorizer) = self.authorizer()
+            && !changed.acls.is_empty()
+        {
             let index = authorizer.acls().as_ref().clone();
             authorizer.publish(acls::updated(index, [old, &new], changed.acls));
         }

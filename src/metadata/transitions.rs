@@ -45,7 +45,7 @@ pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
 /// does not run is raised.
 pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRecord> {
     let predecessor = image.broker(node.id).map(|broker| broker.wal());
-    let to_fence = predecessor.filter(|_| !Mistake::RegisterWithoutFencing.is_planted());
+    let to_fence = if Mistake::RegisterWithoutFencing.is_planted() { None } else { predecessor };
     let mut records = fence(image, to_fence.as_slice());
     let broker_id = node.id;
     let broker_epoch = image.end_offset.get();

@@ -177,7 +177,7 @@ impl Incarnation {
     /// call.
     pub fn kept_for_export(&self) -> Result<Kept, Deposed> {
         let found = self.call(|etcd| etcd.get(export::KEY))?.value;
-        Ok(Kept::of(found.filter(|_| !Mistake::DeleteDuringExport.is_planted())))
+        Ok(Kept::of(if Mistake::DeleteDuringExport.is_planted() { None } else { found }))
     }
 
     /// The running brokers, as last read from etcd.

@@ -41,8 +41,7 @@ impl Candidacy {
             let node = self.take_node_id(&client).await?;
             let open = WalState { is_open: true, ..WalState::default() };
             let key = client.replace(&self.member.wal.to_string(), None, open).await?;
-            let closed = || EtcdError::Unavailable("the lease has expired".to_owned());
-            key.ok_or_else(closed)?;
+            key.ok_or_else(|| EtcdError::Unavailable("the lease has expired".to_owned()))?;
             let view = client.view().await?;
             Ok(Incarnation::begin(client, node, self.member, view))
         };

@@ -12,7 +12,6 @@ use super::state::{Json, Stored};
 
 pub(super) const FOLDER: &str = "live/";
 
-/// One running broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Identifies the incarnation.

@@ -15,7 +15,6 @@ use crate::records::{ControlRecord, MetadataRecord, transactions_supported};
 /// The maximum bytes of records in one batch (Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Builds the batches of one write.
 #[derive(Clone, Debug)]
 pub struct BatchWriter {
     epoch: LeaderEpoch,
@@ -43,7 +42,6 @@ impl BatchWriter {
         Self { epoch, now, next: base, bytes: Vec::new() }
     }
 
-    /// Returns the offset of the next record.
     pub fn next_offset(&self) -> Offset {
         self.next
     }
@@ -56,7 +54,6 @@ impl BatchWriter {
         self.bytes
     }
 
-    /// Adds a batch of control records.
     pub fn control(&mut self, records: &[ControlRecord]) {
         let mut batch = self.batch(Kind::Control);
         for record in records {

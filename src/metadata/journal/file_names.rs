@@ -9,7 +9,6 @@ pub struct SnapshotId {
     pub epoch: LeaderEpoch,
 }
 
-/// The kind of a file in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// `<base>.log`.

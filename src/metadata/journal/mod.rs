@@ -44,7 +44,6 @@ pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub(crate) use snapshot::encode as encode_snapshot;
 pub use snapshot::{import, replay as replay_snapshot, replay_batches};
 
-/// Topic id of the metadata log.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
 /// The segment rolls before it would exceed this size (Kafka's default
@@ -206,7 +205,6 @@ impl Journal {
         }
     }
 
-    /// Releases the preallocated space.
     pub fn release_preallocated(&mut self) -> io::Result<()> {
         if self.preallocated_to > self.active.good_bytes {
             self.active.file.set_len(self.active.good_bytes)?;

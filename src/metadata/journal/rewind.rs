@@ -49,7 +49,6 @@ pub enum RewindError {
     Io { path: PathBuf, source: io::Error },
 }
 
-/// The result of a rewind.
 #[derive(Debug)]
 pub struct Rewound {
     /// The state at the point in time.
@@ -210,7 +209,6 @@ struct Truncation {
 
 struct PointInTimeScan {
     at: Timestamp,
-    /// The timestamp of the first batch.
     first_timestamp: Option<Timestamp>,
     truncation: Option<Truncation>,
     removed: BTreeMap<TopicId, Timestamp>,

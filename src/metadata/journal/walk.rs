@@ -28,7 +28,6 @@ pub enum Verdict<E> {
     Fatal(E),
 }
 
-/// The result of a walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalkResult {
     /// The length of the valid batches from the start of the file.

@@ -112,7 +112,7 @@ impl ReplicaPlacer {
         for leader in existing.iter().filter_map(|state| state.replicas.first()) {
             *in_topic.entry(*leader).or_default() += 1;
         }
-        let controller = self.controller.filter(|_| is_led_by_controller(topic));
+        let controller = if is_led_by_controller(topic) { self.controller } else { None };
         let place_one = |_| {
             let leader = controller.or_else(|| self.next_leader(&in_topic));
             leader.into_iter().for_each(|id| *in_topic.entry(id).or_default() += 1);
