@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use hyper::http::uri::Authority;
 use hyper::{Method, Request, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -142,11 +141,12 @@ impl Endpoint {
         url: &str,
         tls: Option<Arc<ClientConfig>>,
     ) -> Result<Self, &'static str> {
-        let is_plain = |parsed: &Uri| {
-            let has_login = |authority: &Authority| authority.as_str().contains('@');
-            !url.contains('#') && !parsed.authority().is_some_and(has_login)
-        };
-        let url = url.parse::<Uri>().ok().filter(is_plain).ok_or(EXPECTED_URL)?;
+        let has_fragment = url.contains('#');
+        let url = url.parse::<Uri>().map_err(|_| EXPECTED_URL)?;
+        if has_fragment || url.authority().is_some_and(|authority| authority.as_str().contains('@'))
+        {
+            return Err(EXPECTED_URL);
+        }
         match (url.scheme_str(), tls) {
             (Some("http"), _) => Ok(Self::http(url)),
             (Some("https"), tls @ Some(_)) => Ok(Self { url, tls }),

@@ -106,7 +106,10 @@ impl<'a> ListenerSettings<'a> {
 
     /// Returns the first prefixed key of `row` that is set, and its value.
     fn prefixed(&self, row: &Setting) -> Option<(String, Value)> {
-        self.prefixes.iter().filter(|_| row.is_per_listener()).find_map(|prefix| {
+        if !row.is_per_listener() {
+            return None;
+        }
+        self.prefixes.iter().find_map(|prefix| {
             let key = format!("{prefix}{}", row.name);
             let dynamic = self.layers.broker.get(&key).and_then(|text| row.parse(text).ok());
             let value = dynamic.or_else(|| Some(self.layers.statics.get(&key)?.value.clone()))?;

@@ -29,7 +29,6 @@ impl EntityType {
     }
 }
 
-/// The name in a part of an [`Entity`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Name {
     Named(String),

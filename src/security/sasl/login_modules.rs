@@ -50,7 +50,10 @@ impl LoginModules {
     ) -> Result<Self, InvalidSetting> {
         settings.require_class(HANDLER, &HANDLERS)?;
         // As in Kafka, the inline configuration needs both the listener and the mechanism in front.
-        let inline = settings.text(INLINE).filter(|_| settings.is_most_specific(INLINE));
+        let inline = match settings.text(INLINE) {
+            Some(text) if settings.is_most_specific(INLINE) => Some(text),
+            _ => None,
+        };
         let (entries, source) = match (inline, settings.text(FILE)) {
             (Some(text), _) => {
                 let entry =

@@ -130,11 +130,10 @@ impl<'a> Derivation<'a> {
     pub(super) fn read(fields: &mut Reader<'a>) -> Result<Self, StoreError> {
         let salt = fields.read(der::OCTET_STRING)?;
         let count = if fields.is_empty() { 1 } else { fields.u32()? };
-        let iterations = NonZeroU32::new(count).filter(|_| count <= ITERATIONS_MAX);
-        Ok(Self {
-            salt,
-            iterations: iterations.ok_or(StoreError::Iterations(count, ITERATIONS_MAX))?,
-        })
+        match NonZeroU32::new(count) {
+            Some(iterations) if count <= ITERATIONS_MAX => Ok(Self { salt, iterations }),
+            _ => Err(StoreError::Iterations(count, ITERATIONS_MAX)),
+        }
     }
 
     /// Derives `len` bytes as in appendix B.2 of RFC 7292.

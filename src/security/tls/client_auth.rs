@@ -53,7 +53,8 @@ impl ClientVerifier {
     ) -> Self {
         let subjects = trust.anchors.iter().map(|anchor| anchor.subject.as_ref());
         let fits = subjects.clone().map(<[u8]>::len).sum::<usize>() <= AUTHORITY_NAMES_BYTES_MAX;
-        let authorities = subjects.filter(|_| fits).map(DistinguishedName::in_sequence).collect();
+        let authorities =
+            if fits { subjects.map(DistinguishedName::in_sequence).collect() } else { Vec::new() };
         Self { trust, mode, authorities, algorithms }
     }
 }

@@ -224,8 +224,8 @@ impl Protocols {
         let mut warnings = Vec::new();
         let versions = [("TLSv1.3".to_owned(), &TLS13), ("TLSv1.2".to_owned(), &TLS12)];
         let mut versions = select(settings, PROTOCOLS, &versions, &mut warnings)?;
-        let named = |suite: &SupportedCipherSuite| (iana_name(*suite), *suite);
-        let suites: Vec<_> = ring::DEFAULT_CIPHER_SUITES.iter().map(named).collect();
+        let suites: Vec<_> =
+            ring::DEFAULT_CIPHER_SUITES.iter().map(|suite| (iana_name(*suite), *suite)).collect();
         let cipher_suites = select(settings, CIPHER_SUITES, &suites, &mut warnings)?;
         // A client must not be offered a version for which no suite is left.
         versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));

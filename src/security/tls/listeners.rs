@@ -118,7 +118,6 @@ impl TlsListeners {
 }
 
 impl TlsListener {
-    /// Returns the context for a new connection.
     pub fn context(&self) -> Option<Arc<ServerContext>> {
         self.context.load_full()
     }
@@ -161,8 +160,10 @@ impl TlsListener {
         let context = Arc::new(context);
         let is_first = self.context.swap(Some(Arc::clone(&context))).is_none();
         *self.reload_error.lock() = None;
-        for warning in context.warnings.iter().filter(|_| is_first) {
-            warn!(listener, "{warning}");
+        if is_first {
+            for warning in &context.warnings {
+                warn!(listener, "{warning}");
+            }
         }
         for leaf in context.leaves() {
             let subject = leaf.subject.for_log();

@@ -69,9 +69,9 @@ impl Trust {
         let chain: Vec<_> = std::iter::once(leaf).chain(intermediates).collect();
         let converted: Vec<_> = chain.iter().map(|member| readable(member).into_owned()).collect();
         let rewrites: Vec<_> = chain.iter().zip(&converted).filter_map(Rewrite::between).collect();
-        let adapt = |inner| OriginalSignature { inner, rewrites: &rewrites };
         let algorithms = algorithms.iter().copied().chain(further_algorithms());
-        let adapted: Vec<_> = algorithms.map(adapt).collect();
+        let adapted: Vec<_> =
+            algorithms.map(|inner| OriginalSignature { inner, rewrites: &rewrites }).collect();
         let algorithms: Vec<_> = adapted.iter().map(|algorithm| algorithm as _).collect();
         EndEntityCert::try_from(&converted[0])?
             .verify_for_usage(&algorithms, &self.anchors, &converted[1..], now, usage, None, None)
