@@ -17,7 +17,6 @@ use crate::setting::trim_value;
 /// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
-    /// The setting's key.
     pub name: Cow<'static, str>,
     /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
@@ -46,17 +45,7 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// Describes all settings of a topic with these overrides.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
-    // Kafka shows its internal test setting only where it is set. So are the settings of
-    // delivery, dead letters, mirroring and schema validation.
-    let is_optional = |name: &str| {
-        name == "internal.segment.bytes"
-            || name == crate::share::DEAD_LETTER_SOURCES
-            || name.starts_with(DELIVERY_PREFIX)
-            || name.starts_with(crate::mirror::STATE_PREFIX)
-            || name.starts_with(SCHEMA_VALIDATION_PREFIX)
-    };
     let listed = |row: &&Setting| !is_optional(row.name) || overrides.contains_key(row.name);
     let implies_append_time = Delivery::of(overrides) != Delivery::Immediate;
     let describe = |row: &'static Setting| {
@@ -68,6 +57,16 @@ pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<Describe
         config
     };
     table::TOPIC.iter().filter(listed).map(describe).collect()
+}
+
+/// Kafka shows its internal test setting only where it is set. So are the settings of delivery,
+/// dead letters, mirroring and schema validation.
+fn is_optional(name: &str) -> bool {
+    name == "internal.segment.bytes"
+        || name == crate::share::DEAD_LETTER_SOURCES
+        || name.starts_with(DELIVERY_PREFIX)
+        || name.starts_with(crate::mirror::STATE_PREFIX)
+        || name.starts_with(SCHEMA_VALIDATION_PREFIX)
 }
 
 fn topic_setting(
@@ -83,7 +82,6 @@ fn topic_setting(
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
 }
 
-/// Describes all settings of a group with these overrides.
 pub fn describe_group(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
         let is_hidden = table::is_internal_group_setting(row.name) || row.is_highwater_specific();
@@ -131,7 +129,6 @@ pub fn describe_client_metrics(overrides: &Overrides) -> Vec<DescribedConfig> {
     table::CLIENT_METRICS.iter().map(describe).collect()
 }
 
-/// Describes all broker settings.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
         let is_hidden =
@@ -279,7 +276,6 @@ fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {
     Synonym { name: row.name.into(), value: shown(row, value), source }
 }
 
-/// Describes the support status of a setting.
 pub fn status_text(row: &Setting) -> &'static str {
     match row.status {
         Status::Acts if row.is_highwater_specific() => "supported",

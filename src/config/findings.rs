@@ -9,7 +9,6 @@ use super::layers::Origin;
 pub enum Note {
     /// The key is not a known setting.
     Unknown {
-        /// The unknown key.
         key: String,
         /// Where it was set.
         origin: Origin,
@@ -18,7 +17,6 @@ pub enum Note {
     },
     /// The key appears more than once in the file; the last value is used.
     Twice {
-        /// The repeated key.
         key: String,
         /// The line whose value is used.
         origin: Origin,
@@ -66,12 +64,10 @@ impl fmt::Display for Note {
     }
 }
 
-/// One problem of an invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// Where the value was set; `None` for a default.
     pub origin: Option<Origin>,
-    /// The setting's key.
     pub key: String,
     /// Why the value is invalid.
     pub reason: String,

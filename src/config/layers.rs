@@ -15,11 +15,9 @@ use super::table;
 pub enum Origin {
     /// The command line.
     Flag,
-    /// An environment variable.
     Variable(String),
     /// A line of the properties file.
     File {
-        /// The path of the file.
         path: PathBuf,
         /// The line number, starting at 1.
         line: usize,
@@ -39,10 +37,8 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A value of the static configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StaticValue {
-    /// The parsed and validated value.
     pub value: Value,
     /// Where it was set.
     pub origin: Origin,
@@ -106,7 +102,6 @@ pub struct Layers<'a> {
     pub broker: &'a Overrides,
     /// Cluster-wide dynamic overrides.
     pub cluster: &'a Overrides,
-    /// The static configuration.
     pub statics: &'a StaticValues,
 }
 

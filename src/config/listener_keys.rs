@@ -6,7 +6,6 @@ use super::table;
 /// Kafka's SASL mechanisms, as they are written in a prefix.
 const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
 
-/// A key with a listener prefix.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerKey<'a> {
     /// The listener's name, followed by a dot and the mechanism if there is one.

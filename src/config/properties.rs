@@ -13,7 +13,6 @@ use crate::text::{EncodingError, UNDECODED, decode_text_lossy};
 /// Only librdkafka has these keys, and its files have no escapes.
 const LIBRDKAFKA_LOGIN: [&str; 2] = ["sasl.username", "sasl.password"];
 
-/// One entry of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
     /// Key with its escapes resolved.

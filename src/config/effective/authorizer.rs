@@ -73,10 +73,10 @@ fn require_default_class(layers: Layers<'_>, key: &'static str) -> Result<(), Co
 }
 
 fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
-    let class = layers.text(CLASS).filter(|_| is_enforced(layers));
-    let Some(class) = class.filter(|class| !AUTHORIZERS.contains(&class.trim())) else {
+    let Some(class) = layers.text(CLASS) else { return Ok(()) };
+    if !is_enforced(layers) || AUTHORIZERS.contains(&class.trim()) {
         return Ok(());
-    };
+    }
     let reason = format!(
         "the Java class {class} cannot be loaded, so its rules would not be enforced. Use \
          {STANDARD_AUTHORIZER}, or set {ALLOW_UNENFORCED_ACLS}=true to let every client read, \

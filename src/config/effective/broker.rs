@@ -94,7 +94,6 @@ pub struct BrokerSettings {
 const PARTITION_VERIFICATION: &str = "transaction.partition.verification.enable";
 
 impl BrokerSettings {
-    /// Resolves and validates the settings from `layers`.
     pub(crate) fn resolve(
         layers: Layers<'_>,
         host_name: &dyn Fn() -> String,

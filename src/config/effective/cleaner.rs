@@ -22,7 +22,6 @@ pub struct CleanerSettings {
 }
 
 impl CleanerSettings {
-    /// Resolves the settings from `layers`.
     pub fn resolve(layers: Layers<'_>) -> Self {
         let size = |name| usize::try_from(layers.number(name)).unwrap_or(0);
         Self {

@@ -18,7 +18,6 @@ const ADVERTISED_HOST: &str = "highwater.cluster.advertised.host";
 const USERNAME: &str = "highwater.etcd.username";
 const PASSWORD: &str = "highwater.etcd.password";
 
-/// The connection to etcd.
 #[derive(Clone)]
 pub struct EtcdSettings {
     /// URLs without a trailing slash.

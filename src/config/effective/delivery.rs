@@ -31,7 +31,6 @@ pub enum Delivery {
     Scheduled(ScheduleSettings),
 }
 
-/// The settings of a schedule topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduleSettings {
     /// The target of records without `x-deliver-topic`.

@@ -7,7 +7,6 @@ use crate::table;
 /// The group types that have sessions.
 pub(crate) const GROUP_TYPES: [&str; 3] = ["consumer", "share", "streams"];
 
-/// The supported assignors for consumer groups.
 const CONSUMER_ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
 /// Validates the broker's group settings against each other, as Kafka does at startup.

@@ -41,7 +41,6 @@ pub enum Durability {
 /// A compression codec, as stored in the lowest three attribute bits of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
-    /// Not compressed.
     None,
     /// RFC 1952.
     Gzip,

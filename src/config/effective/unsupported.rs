@@ -92,8 +92,10 @@ fn members(layers: Layers<'_>, key: &str) -> Vec<String> {
 /// The setting that names the controller of a broker-only node, and that controller.
 fn separate_controller(layers: Layers<'_>) -> Option<(&'static str, String)> {
     let first = |key| Some((key, layers.list(key).into_iter().next()?));
-    let is_broker_only = layers.list("process.roles") == ["broker"];
-    first(VOTERS).or_else(|| first(BOOTSTRAP_SERVERS)).filter(|_| is_broker_only)
+    if layers.list("process.roles") != ["broker"] {
+        return None;
+    }
+    first(VOTERS).or_else(|| first(BOOTSTRAP_SERVERS))
 }
 
 /// Warns about each setting that would change Kafka's behaviour but has no effect here.
@@ -170,8 +172,10 @@ fn warn_about_security(statics: &StaticValues, listeners: &[Listener], findings:
 fn warn_about_client_auth(statics: &StaticValues, listeners: &[Listener], findings: &mut Findings) {
     const KEY: &str = "ssl.client.auth";
     let layers = Layers::from_statics(statics);
-    let is_on = layers.text(KEY).is_some_and(|mode| mode != "none");
-    let Some(given) = statics.get(KEY).filter(|_| is_on) else { return };
+    if layers.text(KEY).is_none_or(|mode| mode == "none") {
+        return;
+    }
+    let Some(given) = statics.get(KEY) else { return };
     for Listener { name, .. } in listeners {
         let own = format!("listener.name.{}.{KEY}", name.to_lowercase());
         if SecurityProtocol::of_listener(layers, name) == Some(SecurityProtocol::SaslSsl)

@@ -114,8 +114,10 @@ fn parse_postgres(text: &str) -> Result<PostgresUrl, &'static str> {
     let is_name = |name: &str| {
         !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@$".contains(c))
     };
-    let servers = servers.split(',').map(parse_server).collect::<Option<_>>();
-    let servers = servers.filter(|_| is_name(user) && is_name(database)).ok_or(EXPECTED)?;
+    if !is_name(user) || !is_name(database) {
+        return Err(EXPECTED);
+    }
+    let servers = servers.split(',').map(parse_server).collect::<Option<_>>().ok_or(EXPECTED)?;
     Ok(PostgresUrl { user: user.to_owned(), servers, database: database.to_owned(), ssl_mode })
 }
 

@@ -67,7 +67,6 @@ const LOGGER_TARGETS: &[(&str, &str)] = &[
     ("kafka.server", "highwater::broker"),
 ];
 
-/// A default that a variable provides.
 pub(crate) struct VariableDefault<'a> {
     pub(crate) variable: &'a str,
     pub(crate) key: String,

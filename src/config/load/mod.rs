@@ -18,7 +18,6 @@ use super::setting::value::Value;
 use super::setting::{Kind, Setting, Status};
 use super::table;
 
-/// A successfully loaded configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The effective settings.
@@ -274,9 +273,8 @@ pub fn similar(key: &str) -> Option<&'static str> {
         return Some(synonym);
     }
     // The difference in length is a cheap lower bound of the distance.
-    let near = |row: &&Setting| row.name.len().abs_diff(key.len()) <= EDIT_DISTANCE_MAX;
     let distances = table::broker_settings()
-        .filter(near)
+        .filter(|row| row.name.len().abs_diff(key.len()) <= EDIT_DISTANCE_MAX)
         .map(|row| (strsim::levenshtein(key, row.name), row.name));
     distances.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, name)| name)
 }

@@ -23,7 +23,6 @@ const VALUE_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of files that the providers of one configuration read.
 const FILES_MAX: usize = 256;
 
-/// The providers of one configuration.
 pub(crate) struct Providers<'a> {
     /// The values of `config.providers` and of the keys below it.
     settings: BTreeMap<&'a str, &'a str>,

@@ -58,12 +58,10 @@ pub struct Sources {
     pub host_name: String,
 }
 
-/// The contents of a properties file.
 #[derive(Clone, Debug)]
 pub struct PropertiesFile {
     /// The path, used in messages.
     pub path: PathBuf,
-    /// The raw contents.
     pub bytes: Vec<u8>,
 }
 
@@ -135,8 +133,10 @@ struct Merge<'a> {
 
 impl Merge<'_> {
     fn defaults(&mut self, sources: &Sources) {
-        for (key, text) in DEVELOPMENT_DEFAULTS.iter().filter(|_| sources.file.is_none()) {
-            self.assign(key, text, Origin::OwnStart, SetBy::Default);
+        if sources.file.is_none() {
+            for (key, text) in DEVELOPMENT_DEFAULTS.iter() {
+                self.assign(key, text, Origin::OwnStart, SetBy::Default);
+            }
         }
         for VariableDefault { variable, key, text } in defaults_of_variables(&sources.variables) {
             self.assign(&key, &text, Origin::Variable(variable.to_owned()), SetBy::Default);

@@ -12,7 +12,6 @@ pub enum ListChangeError {
     NotAList {
         /// `APPEND` or `SUBTRACT`.
         verb: &'static str,
-        /// The setting's key.
         name: String,
     },
     /// INVALID_CONFIG.

@@ -16,7 +16,6 @@ const CLEANER_THREADS: &str = "log.cleaner.threads";
 /// The limits that a listener can also have, and that cannot be changed to 0.
 const LISTENER_LIMITS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
-/// Which brokers an override is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerScope {
     /// One broker.
@@ -36,7 +35,6 @@ pub enum InvalidBrokerOverride {
         "Cannot update these configs at default cluster level, broker id must be specified: [{0}]"
     )]
     OneBrokerOnly(String),
-    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
     /// These settings are dynamic in Kafka but require a restart in Highwater.
@@ -46,12 +44,7 @@ pub enum InvalidBrokerOverride {
     NeedsRestart(String),
     /// The value has the right type but is otherwise invalid.
     #[error("Invalid value for configuration {key}: {reason}")]
-    Unusable {
-        /// The setting's key.
-        key: &'static str,
-        /// Why the value is invalid.
-        reason: String,
-    },
+    Unusable { key: &'static str, reason: String },
     /// The value is valid at startup but not as a change from the effective value.
     #[error(
         "Invalid value org.apache.kafka.common.config.ConfigException: {0} for configuration Invalid dynamic configuration"

@@ -13,13 +13,11 @@ pub enum InvalidGroupOverride {
     /// The key is not a group setting.
     #[error("Unknown group config name: {0}")]
     Unknown(String),
-    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
     /// The value is outside the range that the broker's settings allow.
     #[error("{key} must be in the range {min} to {max} inclusive.")]
     Range {
-        /// The setting's key.
         key: &'static str,
         /// The inclusive minimum.
         min: i64,
@@ -29,7 +27,6 @@ pub enum InvalidGroupOverride {
     /// The value is above the maximum.
     #[error("{key} must be less than or equal to {max}")]
     TooLarge {
-        /// The setting's key.
         key: &'static str,
         /// The inclusive maximum.
         max: i64,
@@ -37,17 +34,13 @@ pub enum InvalidGroupOverride {
     /// The value is below the minimum.
     #[error("{key} must be greater than or equal to {min}")]
     TooSmall {
-        /// The setting's key.
         key: &'static str,
         /// The inclusive minimum.
         min: i64,
     },
     /// The session would expire before the first heartbeat.
     #[error("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms")]
-    SessionTooShort {
-        /// The group type.
-        kind: &'static str,
-    },
+    SessionTooShort { kind: &'static str },
     /// A rack-aware assignment tag is listed twice.
     #[error("{RACK_TAGS} must not contain duplicate tag keys.")]
     DuplicateTags,
@@ -55,12 +48,7 @@ pub enum InvalidGroupOverride {
     #[error(
         "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{known}]."
     )]
-    UnknownAssignor {
-        /// The requested assignor.
-        name: String,
-        /// The registered assignors.
-        known: String,
-    },
+    UnknownAssignor { name: String, known: String },
 }
 
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
@@ -162,8 +150,8 @@ pub fn validate_group_overrides(
 /// For the message of an [`InvalidGroupOverride::Range`], names the broker settings that define the
 /// range. The message itself is Kafka's, which does not.
 pub fn advice_for_group_range(message: &str) -> Option<String> {
-    let is_named = |key: &str| message.contains(&format!("{key} must be in the range "));
-    let range = RANGES.iter().find(|(key, ..)| is_named(key));
+    let range =
+        RANGES.iter().find(|(key, ..)| message.contains(&format!("{key} must be in the range ")));
     range.map(|(_, min, max)| format!("The broker settings {min} and {max} define that range."))
 }
 

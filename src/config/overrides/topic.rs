@@ -15,7 +15,6 @@ pub enum InvalidOverride {
     /// The key is not a topic setting.
     #[error("Unknown topic config name: {0}")]
     Unknown(String),
-    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
     /// The minimum compaction lag exceeds the maximum.

@@ -14,13 +14,11 @@ use self::valid::Valid;
 pub struct Setting {
     /// Kafka's key, or a Highwater key starting with `highwater.`.
     pub name: &'static str,
-    /// The type of the value.
     pub kind: Kind,
     /// The unparsed default; `None` for null.
     pub default: Option<&'static str>,
     /// The default with `highwater.defaults=kafka`, which differs only where Kafka's is unsafe.
     pub kafka_default: Option<&'static str>,
-    /// Accepted values.
     pub valid: Valid,
     /// Kafka's importance rating.
     pub importance: Importance,
@@ -37,7 +35,6 @@ pub struct Setting {
 pub enum Kind {
     /// `true` or `false`.
     Boolean,
-    /// A string.
     String,
     /// 32-bit integer.
     Int,

@@ -62,8 +62,8 @@ impl Setting {
         let needs_one = self.valid == Valid::NonEmptyList;
         let mut list: Vec<String> = Vec::new();
         let mut seen = HashSet::new();
-        for part in text.split(',').map(trim_value).filter(|_| !text.is_empty()) {
-            if part.is_empty() && needs_one {
+        for part in text.split(',').map(trim_value) {
+            if part.is_empty() && (needs_one || text.is_empty()) {
                 continue;
             }
             if part.is_empty() {

@@ -7,9 +7,7 @@ use super::value::Value;
 /// Which values of its type a setting accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Valid {
-    /// Any value.
     Any,
-    /// A list with at least one entry.
     NonEmptyList,
     /// An integer with this minimum.
     AtLeast(i64),
@@ -19,9 +17,7 @@ pub enum Valid {
     BetweenOr(i64, i64, i64),
     /// A float in this inclusive range.
     Ratio(f64, f64),
-    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these strings, ignoring case.
     OneOfIgnoringCase(&'static [&'static str]),
     /// A list whose entries are among these strings.
     ListOf(&'static [&'static str]),

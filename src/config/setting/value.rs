@@ -2,18 +2,14 @@
 
 use std::fmt;
 
-/// The parsed value of a setting.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A boolean.
     Boolean(bool),
     /// An integer, size or duration.
     Number(i64),
-    /// A floating-point number.
     Double(f64),
     /// A string, class name or password.
     Text(String),
-    /// A list of strings.
     List(Vec<String>),
 }
 
@@ -23,7 +19,6 @@ pub enum InvalidValue {
     /// The value, or one of its entries, is invalid.
     #[error("Invalid value {value} for configuration {name}: {reason}")]
     Value {
-        /// The setting's key.
         name: String,
         /// The value, redacted if it is sensitive.
         value: String,
@@ -32,16 +27,10 @@ pub enum InvalidValue {
     },
     /// A list has an empty entry, as in `a,,b` or `a,`.
     #[error("Configuration '{name}' values must not be empty.")]
-    EmptyEntry {
-        /// The setting's key.
-        name: String,
-    },
+    EmptyEntry { name: String },
     /// A list that needs an entry is empty.
     #[error("Configuration '{name}' must not be empty. Valid values include: any non-empty value")]
-    EmptyList {
-        /// The setting's key.
-        name: String,
-    },
+    EmptyList { name: String },
 }
 
 impl fmt::Display for Value {

@@ -63,27 +63,22 @@ static TOPIC_BY_NAME: LazyLock<HashMap<&'static str, &'static Setting>> =
 static GROUP_BY_NAME: LazyLock<HashMap<&'static str, &'static Setting>> =
     LazyLock::new(|| GROUP.iter().map(|row| (row.name, row)).collect());
 
-/// All broker settings.
 pub fn broker_settings() -> impl Iterator<Item = &'static Setting> {
     BROKER_GROUPS.iter().flat_map(|(_, rows)| rows.iter())
 }
 
-/// A broker setting by name.
 pub fn broker(name: &str) -> Option<&'static Setting> {
     BROKER_BY_NAME.get(name).copied()
 }
 
-/// A topic setting by name.
 pub fn topic(name: &str) -> Option<&'static Setting> {
     TOPIC_BY_NAME.get(name).copied()
 }
 
-/// A group setting by name.
 pub fn group(name: &str) -> Option<&'static Setting> {
     GROUP_BY_NAME.get(name).copied()
 }
 
-/// A setting of client metrics subscriptions by name.
 pub fn client_metrics(name: &str) -> Option<&'static Setting> {
     CLIENT_METRICS.iter().find(|row| row.name == name)
 }
