@@ -35,7 +35,6 @@ pub fn borrowing_limit(bytes: usize, others_bytes: usize) -> usize {
 }
 
 impl ByteBudget {
-    /// Creates a budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Arc<Self> {
         Arc::new(Self { ledger: Arc::new(Ledger::new(limit_bytes)), pool: None })
     }
@@ -51,7 +50,6 @@ impl ByteBudget {
         self.ledger.limit_of(self.charged_pool())
     }
 
-    /// Returns the bytes currently in use.
     pub fn used_bytes(&self) -> usize {
         self.pool.map_or_else(|| self.ledger.used_bytes(), |pool| self.ledger.used_by(pool))
     }
@@ -152,7 +150,6 @@ impl Drop for Queued<'_> {
 }
 
 impl BytePermit {
-    /// Returns the size of the permit.
     pub fn bytes(&self) -> usize {
         self.grant.bytes()
     }
@@ -204,7 +201,10 @@ impl<'b> GrowingPermit<'b> {
 
     /// Grows the permit to at least `bytes`.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), GrowError> {
-        let Some(budget) = self.budget.filter(|_| bytes > 0) else { return Ok(()) };
+        let Some(budget) = self.budget else { return Ok(()) };
+        if bytes == 0 {
+            return Ok(());
+        }
         let limit = budget.ledger.limit_of(Pool::Decompression);
         if bytes > limit {
             return Err(GrowError::Ever { limit });

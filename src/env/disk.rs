@@ -197,8 +197,10 @@ fn require_free(state: LockState, path: &Path) -> Result<(), LockError> {
 /// that, because an operator may remove a lock file that looks stale.
 #[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 fn open_guarded_directory(lock_file: &Path) -> Option<fs::File> {
-    let directory = lock_file.parent().filter(|_| lock_file.ends_with(DIRECTORY_LOCK_FILE))?;
-    fs::File::open(directory).ok()
+    if !lock_file.ends_with(DIRECTORY_LOCK_FILE) {
+        return None;
+    }
+    fs::File::open(lock_file.parent()?).ok()
 }
 
 #[derive(Debug)]

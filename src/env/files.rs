@@ -34,11 +34,9 @@ pub enum OpenMode {
 pub enum EntryKind {
     /// Not a directory.
     File,
-    /// A directory.
     Directory,
 }
 
-/// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
     /// The name without its path; names that are not UTF-8 are shown with replacement characters.
@@ -50,9 +48,7 @@ pub struct DirEntry {
 /// The length and modification time of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStat {
-    /// Length in bytes.
     pub len_bytes: u64,
-    /// Last modification.
     pub modified: Timestamp,
 }
 
@@ -106,7 +102,6 @@ pub enum LockError {
     Io {
         /// The lock file.
         path: PathBuf,
-        /// The underlying error.
         source: io::Error,
     },
 }
@@ -117,7 +112,6 @@ pub trait FileLock: Send + Sync + Debug {}
 /// Operations on paths: directories, renames and locks. Every call may block, so none may run on an
 /// async thread.
 pub trait FileSystem: Send + Sync + Debug {
-    /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
     /// As [`FileSystem::open`], for a file that may hold secrets: users outside its group get no
     /// access, whatever its previous mode. Fails if the mode of a file that is kept
@@ -130,7 +124,6 @@ pub trait FileSystem: Send + Sync + Debug {
     /// Renames a file or directory, replacing a file of that name. Durable only after
     /// [`FileSystem::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and all its contents.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
@@ -275,7 +268,6 @@ pub trait File: Send + Sync + Debug {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Reads the whole file.
     fn read_all(&self) -> io::Result<Vec<u8>> {
         let len = usize::try_from(self.len()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let mut bytes = vec![0; len];

@@ -30,15 +30,12 @@ const COMPARED_BYTES: usize = 64 * 1024;
 pub enum Change {
     /// A new file of this length.
     Created(u64),
-    /// A new directory.
     CreatedDirectory,
     /// The file was truncated; holds the old and new length.
     Cut(u64, u64),
     /// The contents changed; holds the old and new length.
     Rewritten(u64, u64),
-    /// The path was removed.
     Removed,
-    /// The path was renamed.
     RenamedTo(PathBuf),
 }
 
@@ -436,7 +433,6 @@ impl State {
     }
 }
 
-/// An open file.
 #[derive(Debug)]
 struct Handle {
     content: Arc<Content>,

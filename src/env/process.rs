@@ -44,7 +44,6 @@ pub struct ProcessUsage {
     pub cpu: Duration,
     /// The resident set size.
     pub resident_bytes: Option<u64>,
-    /// The number of open file descriptors.
     pub open_descriptors: Option<u64>,
     /// The limit on open file descriptors.
     pub descriptors_max: Option<u64>,

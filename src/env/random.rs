@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_types::Uuid;
 
-/// A source of random bits.
 pub trait Random: Send + Sync + Debug {
-    /// Returns 64 random bits.
     fn next_u64(&self) -> u64;
 
     /// Returns a version 4 UUID that is not one of Kafka's reserved ids and whose text form does
@@ -44,7 +42,6 @@ impl Random for SystemRandom {
 pub struct SeededRandom(AtomicU64);
 
 impl SeededRandom {
-    /// Creates the sequence for `seed`.
     pub fn new(seed: u64) -> Self {
         Self(AtomicU64::new(seed))
     }

@@ -18,7 +18,6 @@ impl Backoff {
         Self { delay: initial, max }
     }
 
-    /// Returns the current delay.
     pub fn delay(&self) -> Duration {
         self.delay.min(self.max)
     }
