@@ -16,7 +16,6 @@ pub struct DeliveryMetrics {
 }
 
 impl DeliveryMetrics {
-    /// Writes the metrics to a sink.
     pub fn write_to(&self, out: &mut dyn MetricSink) {
         let help = "Records of schedule topics that wait for their due time or their target.";
         write_family(out, "highwater_schedules_pending", help, &self.pending);

@@ -20,7 +20,6 @@ const fn split(module_path: &str) -> (&[u8], &[u8]) {
     (if is_core { b"highwater_broker" } else { name }, rest)
 }
 
-/// Returns the length of the target for a module path.
 pub const fn target_len(module_path: &str) -> usize {
     let (name, rest) = split(module_path);
     let mut len = name.len() + rest.len();

@@ -76,7 +76,6 @@ impl DurationHistogram {
         self.sum_micros.fetch_add(micros, Relaxed);
     }
 
-    /// Returns the number of recorded durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum()
     }
@@ -138,13 +137,11 @@ pub struct PerLabel<L, T> {
 
 /// A label with a fixed set of values.
 pub trait Label: Copy + 'static {
-    /// The label name.
     const NAME: &'static str;
     /// All values, ordered by [`Label::index`].
     const ALL: &'static [Self];
     /// Returns the position in [`Label::ALL`].
     fn index(self) -> usize;
-    /// Returns the label value.
     fn text(self) -> &'static str;
 }
 

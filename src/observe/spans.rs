@@ -88,8 +88,10 @@ impl Tracer {
     pub fn start(&self, kind: SpanKind, traceparent: Option<&[u8]>) -> Option<Span> {
         let parent = traceparent.and_then(TraceParent::parse);
         let random = || self.env.random.next_u64();
-        let new_trace = || u128::from(random()) << 64 | u128::from(random().max(1));
-        let trace_id = parent.map_or_else(new_trace, |parent| parent.trace_id);
+        let trace_id = match parent {
+            Some(parent) => parent.trace_id,
+            None => u128::from(random()) << 64 | u128::from(random().max(1)),
+        };
         self.sampler.samples(trace_id, parent).then(|| Span {
             name: String::new(),
             kind,
@@ -131,9 +133,9 @@ impl Sampler {
     /// W3C Trace Context makes the low 56 bits of a trace id random.
     fn samples(self, trace_id: u128, parent: Option<TraceParent>) -> bool {
         const RANDOM_RANGE: u128 = 1 << 56;
-        match parent.filter(|_| self.is_parent_based) {
-            Some(parent) => parent.is_sampled,
-            None => trace_id % RANDOM_RANGE < (self.ratio * RANDOM_RANGE as f64) as u128,
+        match parent {
+            Some(parent) if self.is_parent_based => parent.is_sampled,
+            _ => trace_id % RANDOM_RANGE < (self.ratio * RANDOM_RANGE as f64) as u128,
         }
     }
 }

@@ -62,7 +62,6 @@ pub struct WalMetrics {
 }
 
 impl StoreMetrics {
-    /// Writes the metrics to a sink.
     pub fn write_to(&self, out: &mut dyn MetricSink) {
         let help = "Duration of requests to the object store, including their retries.";
         write_family(out, "highwater_store_request_seconds", help, &self.requests);
