@@ -133,7 +133,6 @@ fn listen_dual_stack(port: u16) -> io::Result<TcpListener> {
 }
 
 impl Gateway {
-    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -17,7 +17,6 @@ pub struct OtlpSettings {
     pub(super) metrics: Option<Signal>,
     pub(super) traces: Option<Signal>,
     pub(super) sampler: Sampler,
-    /// The attributes of the resource.
     pub(super) attributes: BTreeMap<String, String>,
 }
 
@@ -59,10 +58,11 @@ impl OtlpSettings {
             sampler: variables.sampler(),
             attributes: variables.attributes(),
         };
-        let unread = variables.unread.iter().filter(|_| is_enabled);
-        variables
-            .warnings
-            .extend(unread.map(|name| format!("{name} is not supported and has no effect")));
+        if is_enabled {
+            for name in &variables.unread {
+                variables.warnings.push(format!("{name} is not supported and has no effect"));
+            }
+        }
         // A general variable is read once for each signal.
         variables.warnings.sort_unstable();
         variables.warnings.dedup();
