@@ -67,7 +67,6 @@ impl Blueprint {
     }
 }
 
-/// Logs the notes and warnings of a configuration.
 pub fn log_notes(loaded: &Loaded) {
     for note in &loaded.notes {
         if note.is_warning() {

@@ -83,9 +83,10 @@ impl CacheDirectory {
         let origin = format!("{:?} {:?}", files.boot_id(), files.file_id(&self.path));
         let origin = i64::from(crc32c(origin.as_bytes()));
         let is_original = self.read_number(LEASE_ORIGIN_FILE)? == Some(origin);
-        let previous = self.read_number(LEASE_FILE)?.filter(|_| is_original);
+        let previous = self.read_number(LEASE_FILE)?;
         self.write_number(LEASE_FILE, lease)?;
-        self.write_number(LEASE_ORIGIN_FILE, origin).map(|()| previous)
+        self.write_number(LEASE_ORIGIN_FILE, origin)?;
+        Ok(if is_original { previous } else { None })
     }
 
     /// The node id that the previous incarnation had.

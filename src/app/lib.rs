@@ -180,7 +180,8 @@ async fn start_node(
     let health = Arc::new(Health::default());
     let shutdown = Shutdown::default();
     let bound = network::bind(&settings).await?.with_faults(faults);
-    let mut http = bind_http(settings.http_listen.clone().filter(|_| probes.is_none())).await?;
+    let http_listen = if probes.is_none() { settings.http_listen.clone() } else { None };
+    let mut http = bind_http(http_listen).await?;
     let gateway = bind_http(settings.gateway_listen()).await?;
     let addresses = bound.addresses().to_vec();
     let settings = settings.with_bound_ports(&addresses);

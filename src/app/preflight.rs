@@ -45,7 +45,6 @@ pub struct Preflight {
     shared: Option<(SharedLog, Image)>,
 }
 
-/// The result of [`Preflight::claim`].
 #[derive(Debug)]
 pub struct ClaimedStorage {
     /// The settings, with the `node.id` found in the directories.
@@ -129,7 +128,6 @@ impl Preflight {
         self.directories.len() > 1 && !registered.is_empty() && !registered.contains(&id)
     }
 
-    /// Returns the id of the node that owns the directories.
     pub fn node_id(&self) -> BrokerId {
         self.settings.node_id
     }
