@@ -163,7 +163,7 @@ fn arguments_text(section: &Section, earlier: &[Section], shared: &[Row]) -> Str
     text + &references
 }
 
-/// Returns the first of the `earlier` commands that has the most of these options, and those options.
+/// Returns the first of the `earlier` commands that shares the most options, and those options.
 fn most_similar<'a>(rows: &[&'a Row], earlier: &'a [Section]) -> Option<(&'a str, Vec<&'a Row>)> {
     earlier
         .iter()

@@ -8,11 +8,13 @@ use highwater_config::{BrokerSettings, Layers, SecurityProtocol};
 use highwater_observe::{Counter, info, warn};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::exchange::{Exchange, Mechanism, Rejection};
+use super::exchange::Exchange;
 use super::gssapi;
 use super::login_modules::{LoginModules, OAUTH_MODULE, no_plain_users};
+use super::mechanism::Mechanism;
 use super::oauth::{self, KeySource};
 use super::scram::ScramExchange;
+use super::step::Rejection;
 use crate::audit::{self, LineRate};
 use crate::{InvalidSetting, ListenerSettings, Lookup};
 

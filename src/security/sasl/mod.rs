@@ -11,14 +11,16 @@ mod gssapi;
 mod jaas;
 mod listeners;
 mod login_modules;
+mod mechanism;
 mod oauth;
 mod plain;
 pub mod scram;
+mod step;
 
 pub use self::client::Login;
 pub use self::delegation::{DelegationToken, HmacDigest, TokenKey};
-pub use self::exchange::{
-    Context, Exchange, INVALID_TOKEN, Mechanism, Rejection, RejectionCause, Step, StoredCredential,
-};
+pub use self::exchange::Exchange;
 pub use self::listeners::{SaslListener, SaslListeners};
 pub use self::login_modules::has_server_section;
+pub use self::mechanism::Mechanism;
+pub use self::step::{Context, INVALID_TOKEN, Rejection, RejectionCause, Step, StoredCredential};

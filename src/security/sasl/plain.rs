@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use ring::digest::{SHA256, digest};
 
-use super::exchange::{Rejection, RejectionCause, Step};
+use super::step::{Rejection, RejectionCause, Step};
 use crate::{Principal, Secret};
 
 /// The users of one listener. Passwords are kept as digests, so that the time of a comparison does

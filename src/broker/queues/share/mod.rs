@@ -6,6 +6,7 @@
 //! - `group` holds the loaded share-partitions and the share sessions of each group.
 //! - `sessions` has the share sessions, and `working_set` the partitions that their fetches visit.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
+//!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
 //! - `recovery` protects the records of waiting dead letters at startup.
 //! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
 //!   members from all of its brokers.
@@ -23,7 +24,9 @@ mod leadership;
 mod load;
 mod partition;
 mod recovery;
+mod reply;
 mod request;
+mod resolver;
 mod routed;
 mod sessions;
 mod working_set;
@@ -57,9 +60,8 @@ pub use self::fetch::ShareFetchLimits;
 use self::group::Group;
 pub use self::group::ShareGroupStats;
 use self::partition::Attachment;
-pub use self::request::{
-    ShareFetch, SharePartitionRequest, SharePartitionResponse, ShareRequest, ShareResponse,
-};
+pub use self::reply::{SharePartitionResponse, ShareResponse};
+pub use self::request::{ShareFetch, SharePartitionRequest, ShareRequest};
 pub use self::sessions::OwnedSessions;
 use self::sessions::SessionSlots;
 use super::dead_letters::DeadLetters;

@@ -6,20 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_broker_partitions::persistence::Persistence;
-use highwater_broker_partitions::registry::Lookup;
 use highwater_env::Step;
-use highwater_log::Slice;
-use highwater_metadata::{Image, PartitionState, Topic};
-use highwater_types::LeaderEpoch;
 
 use super::fetch::{Fetcher, Progress};
 use super::group::GroupSettings;
-use super::partition::{SharePartition, WriteNumber};
+use super::reply::{Reply, ShareResponse};
+use super::resolver::{MayRead, Resolver};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
-    Acknowledgement, AcquiredRange, ShareDelivery, ShareFetchLimits, SharePartitionError,
-    ShareRequestError, TopicIdPartition,
+    Acknowledgement, ShareDelivery, ShareFetchLimits, SharePartitionError, ShareRequestError,
+    TopicIdPartition,
 };
 
 /// The session epochs that open and close a session.
@@ -48,6 +44,7 @@ pub type SharePartitionRequest = Result<Vec<Acknowledgement>, &'static str>;
 #[derive(Debug)]
 pub struct ShareFetch {
     pub limits: ShareFetchLimits,
+    /// The partitions to remove from the session.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
@@ -214,132 +211,5 @@ fn acknowledge(
         };
         let acknowledge_error = apply().err();
         reply.response.partitions.entry(id).or_default().acknowledge_error = acknowledge_error;
-    }
-}
-
-/// Tells whether the caller may read the topic with this name.
-pub(crate) type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
-
-pub(super) struct Resolver<'a> {
-    delivery: &'a ShareDelivery,
-    pub(super) image: Arc<Image>,
-    may_read: &'a dyn Fn(&str) -> bool,
-}
-
-impl<'a> Resolver<'a> {
-    pub(super) fn new(delivery: &'a ShareDelivery, may_read: &'a dyn Fn(&str) -> bool) -> Self {
-        Self { delivery, image: delivery.metadata.image(), may_read }
-    }
-
-    /// Returns the partition's log and leader epoch.
-    pub(super) fn resolve(
-        &self,
-        id: TopicIdPartition,
-    ) -> Result<(Lookup, LeaderEpoch), SharePartitionError> {
-        let (topic, state) = self.find(id)?;
-        match self.delivery.partitions.find(topic, id.partition) {
-            log if log.lacks_leader() => Err(SharePartitionError::NotLeader),
-            log => Ok((log, state.leader_epoch)),
-        }
-    }
-
-    /// Returns the broker of the cluster that leads the partition.
-    pub(super) fn leader(
-        &self,
-        id: TopicIdPartition,
-    ) -> Result<highwater_types::BrokerId, SharePartitionError> {
-        match self.find(id)?.1.leader {
-            highwater_metadata::leaders::NO_LEADER => Err(SharePartitionError::NotLeader),
-            leader => Ok(leader),
-        }
-    }
-
-    fn find(&self, id: TopicIdPartition) -> Result<(&Topic, &PartitionState), SharePartitionError> {
-        let topic = self.image.topic_by_id(id.topic_id);
-        let topic = topic.ok_or(SharePartitionError::UnknownTopicId)?;
-        if !(self.may_read)(topic.name.as_str()) {
-            return Err(SharePartitionError::Denied);
-        }
-        let state = topic.partition(id.partition).ok_or(SharePartitionError::UnknownPartition)?;
-        Ok((topic, state))
-    }
-}
-
-#[derive(Debug)]
-pub struct ShareResponse {
-    pub lock_duration_ms: i32,
-    pub partitions: BTreeMap<TopicIdPartition, SharePartitionResponse>,
-}
-
-#[derive(Debug, Default)]
-pub struct SharePartitionResponse {
-    pub acknowledge_error: Option<SharePartitionError>,
-    pub fetch_error: Option<SharePartitionError>,
-    /// The stored batches that contain the acquired records. They may contain others too.
-    pub records: Slice,
-    /// In ascending order.
-    pub acquired: Vec<AcquiredRange>,
-}
-
-impl ShareResponse {
-    pub fn record_bytes(&self) -> usize {
-        self.partitions.values().map(|partition| partition.records.len).sum()
-    }
-}
-
-/// A response, and the writes that must be durable before it is sent.
-pub(super) struct Reply {
-    pub(super) response: ShareResponse,
-    /// What the acknowledgements depend on. One that changes nothing, or fails, also waits: its
-    /// result may follow from a change that is not durable yet.
-    pub(super) acknowledged: Vec<(Arc<SharePartition>, WriteNumber)>,
-    /// What the acquired records depend on.
-    pub(super) fetched: Vec<(Arc<SharePartition>, WriteNumber)>,
-}
-
-impl Reply {
-    pub(super) fn new(settings: &GroupSettings) -> Self {
-        let lock_duration_ms = settings.configured.lock_duration_ms;
-        let response = ShareResponse { lock_duration_ms, partitions: BTreeMap::new() };
-        Self { response, acknowledged: Vec::new(), fetched: Vec::new() }
-    }
-
-    pub(super) fn into_step(self) -> Step<Result<ShareResponse, ShareRequestError>> {
-        let mut writes = self.acknowledged.iter().chain(&self.fetched);
-        if writes.all(|(partition, write)| partition.is_durable(*write))
-            && !self.persistence().is_some_and(Persistence::can_be_deposed)
-        {
-            return Step::Now(Ok(self.response));
-        }
-        Step::later(async move { Ok(self.when_durable().await) })
-    }
-
-    pub(super) async fn when_durable(mut self) -> ShareResponse {
-        let confirmation = self.persistence().and_then(Persistence::confirm_leadership);
-        for (partition, write) in self.acknowledged {
-            if let Err(error) = partition.wait_until_durable(write).await {
-                self.response.partitions.entry(partition.id).or_default().acknowledge_error =
-                    Some(error);
-            }
-        }
-        let confirmed = match confirmation {
-            Some(confirmation) => confirmation.await.map_err(|_| SharePartitionError::NotLeader),
-            None => Ok(()),
-        };
-        for (partition, write) in self.fetched {
-            if let Err(error) = partition.wait_until_durable(write).await.and(confirmed) {
-                let failed = self.response.partitions.entry(partition.id).or_default();
-                failed.records = Default::default();
-                failed.acquired = Vec::new();
-                failed.fetch_error = Some(error);
-            }
-        }
-        self.response
-    }
-
-    /// Set if records are sent. A deposed broker would deliver records that have been acknowledged
-    /// to its successor.
-    fn persistence(&self) -> Option<&dyn Persistence> {
-        Some(&*self.fetched.first()?.0.group.delivery.persistence)
     }
 }

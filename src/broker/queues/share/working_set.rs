@@ -17,7 +17,7 @@ use highwater_types::LeaderEpoch;
 
 use super::group::{Group, GroupSettings};
 use super::partition::{Attachment, SharePartition};
-use super::request::Resolver;
+use super::resolver::Resolver;
 use super::{SharePartitionError, TopicIdPartition};
 
 /// Visiting this many partitions costs less than watching them.

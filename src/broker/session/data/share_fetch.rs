@@ -50,7 +50,7 @@ impl Session {
     /// lock, so the result is an error: [`AcknowledgeError::AlreadyAccepted`] once an earlier
     /// acceptance of that delivery is durable.
     ///
-    /// [`AcknowledgeError::AlreadyAccepted`]: highwater_broker_queues::share::AcknowledgeError::AlreadyAccepted
+    /// [`AcknowledgeError::AlreadyAccepted`]: crate::share::AcknowledgeError::AlreadyAccepted
     pub fn repeat_acceptance(
         &self,
         group: &str,

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use super::acceptor::{Accepted, Acceptor, SecurityContext};
 use super::names::NameRules;
 use crate::Principal;
-use crate::sasl::exchange::RejectionCause::{Kerberos, Malformed};
-use crate::sasl::exchange::{Rejection, Step};
+use crate::sasl::step::RejectionCause::{Kerberos, Malformed};
+use crate::sasl::step::{Rejection, Step};
 
 /// Active Directory's tickets have at most 64 KiB.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;

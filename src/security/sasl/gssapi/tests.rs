@@ -7,7 +7,7 @@ use super::exchange::GssapiExchange;
 use super::names::{NameRules, Unmapped};
 use super::settings::identity;
 use crate::Principal;
-use crate::sasl::exchange::{Rejection, Step};
+use crate::sasl::step::{Rejection, Step};
 
 /// Stands in for the library. A ticket is `mutual NAME` or `one-way NAME`, `more` asks for another
 /// round, and wrapping prepends a `w`.

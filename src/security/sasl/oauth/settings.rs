@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper::Uri;
 
-use super::OAuthExchange;
+use super::exchange::OAuthExchange;
 use super::jwt::Validator;
 use super::key_source::{KeySource, Location, Schedule};
 use crate::http_client::Endpoint;

@@ -3,11 +3,11 @@ use std::time::Duration;
 use highwater_types::Timestamp;
 use proptest::prelude::*;
 
-use super::OAuthExchange;
+use super::exchange::OAuthExchange;
 use super::jwks::{KeySet, Unverified, decode_base64};
 use super::jwt::Validator;
 use crate::Principal;
-use crate::sasl::exchange::Step;
+use crate::sasl::step::Step;
 
 /// RFC 7519, section 6.1. It is issued by `joe` and expires at 1300819380.
 const UNSIGNED: &str = "eyJhbGciOiJub25lIn0.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.";

@@ -8,7 +8,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::sasl::exchange::RejectionCause::{self, Malformed};
+use crate::sasl::step::RejectionCause::{self, Malformed};
 
 /// The first message is kept until the login ends, so its size is limited.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;

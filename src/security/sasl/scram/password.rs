@@ -13,7 +13,7 @@ use super::credential::{
     Credentials, ITERATIONS_MIN, ScramCredential, ScramMechanism, random_text,
 };
 use crate::Secret;
-use crate::sasl::exchange::RejectionCause;
+use crate::sasl::step::RejectionCause;
 
 /// Beyond this many passwords, the oldest is forgotten.
 const CACHED_MAX: usize = 1024;

@@ -13,7 +13,8 @@ use super::credential::{
     Credentials, ITERATIONS_MIN, ScramCredential, ScramMechanism, printable, random_text,
 };
 use super::messages::{ClientFinal, ClientFirst};
-use crate::sasl::exchange::{Context, Rejection, RejectionCause, Step, StoredCredential};
+use crate::sasl::step::StoredCredential;
+use crate::sasl::step::{Context, Rejection, RejectionCause, Step};
 use crate::{Principal, Secret};
 
 #[derive(Clone, Debug)]

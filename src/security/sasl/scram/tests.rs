@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::user_spec::InvalidUserSpec;
 use super::*;
 use crate::Principal;
-use crate::sasl::exchange::{Context, Rejection, RejectionCause, Step};
+use crate::sasl::step::{Context, Rejection, RejectionCause, Step};
 
 // RFC 7677, section 3.
 const USER: &str = "SCRAM-SHA-256=[name=user,password=pencil,salt=W22ZaJ0SNY7soEsUEjb6gQ==]";

@@ -29,7 +29,9 @@ use self::messages::{
     WorkerFailure,
 };
 use self::receive::{Receive, Watches};
-use super::request::{FINAL_EPOCH, MayRead, Reply, Resolver, ShareResponse};
+use super::reply::{Reply, ShareResponse};
+use super::request::FINAL_EPOCH;
+use super::resolver::{MayRead, Resolver};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
     Acknowledgement, RecordStates, ShareDelivery, SharePartitionError, ShareRequest,

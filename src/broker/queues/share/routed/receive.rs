@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::Relay;
 use super::messages::{PartitionRequest, ServeMember, ServedMember, WatchRecords};
-use crate::share::request::Resolver;
+use crate::share::resolver::Resolver;
 use crate::share::sessions::ShareSession;
 use crate::share::{ShareFetchLimits, SharePartitionError, ShareResponse, TopicIdPartition};
 
