@@ -105,7 +105,7 @@ pub enum MetadataError {
     /// The metadata log could not be written. This is temporary after resource exhaustion and
     /// permanent otherwise.
     #[error("the metadata log cannot be written: {0}")]
-    Journal(Arc<io::Error>),
+    Log(Arc<io::Error>),
     /// The producer id space is exhausted.
     #[error("the metadata log has no producer ids left")]
     NoProducerIds,

@@ -8,8 +8,8 @@ use highwater_types::{BrokerId, DirectoryId, PartitionIndex, Uuid};
 
 use super::METADATA_VERSION;
 use super::image::{Image, PartitionState, QuorumState, Topic, is_placeholder};
-use super::journal::{ControlRecord, Voter};
 use super::leaders::NO_LEADER;
+use super::log::{ControlRecord, Voter};
 use super::records::{
     BrokerRegistrationChange, Endpoint, FORMAT_LEVEL, FeatureLevel, MetadataRecord, OLDEST_LEVEL,
     PartitionChange, RegisterBroker, SupportedFeature, Versioned, directories_supported,

@@ -13,8 +13,8 @@ use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition
 use super::apply::{ApplyError, ImageBuilder, Replay};
 use super::compatibility::{self, NodeIdentity};
 use super::image::Image;
-use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, LoadedLog};
 use super::lifecycle::{self, FormattedBy, Node};
+use super::log::{self, BatchWriter, ControlRecord, LoadError, LoadedLog, MetadataLog};
 use super::records::{Endpoint, MetadataRecord};
 
 /// The feature levels of a directory that Kafka 4.0 to 4.3 formatted but never started on.
@@ -105,7 +105,7 @@ impl OpenMetadata {
 pub enum OpenMetadataError {
     /// Writing the log failed.
     #[error("the metadata log cannot be written: {0}")]
-    Journal(io::Error),
+    Log(io::Error),
     /// The files are unreadable or corrupt. The message includes the remedy.
     #[error("{0}")]
     Unusable(String),
@@ -120,7 +120,7 @@ pub enum OpenMetadataError {
 
 /// A metadata log that is open for writing.
 pub struct OpenedLog {
-    pub journal: Journal,
+    pub log: MetadataLog,
     pub image: Image,
     pub node: Node,
     pub broker_epoch: i64,
@@ -156,7 +156,7 @@ impl ValidatedLog {
     ) -> Result<Self, OpenMetadataError> {
         let directory = found.directory.join(METADATA_DIRECTORY);
         let cluster_id = found.cluster_id.as_deref().unwrap_or_default();
-        let mut loaded = journal::load_for_startup(files, &directory, cluster_id)?;
+        let mut loaded = log::load_for_startup(files, &directory, cluster_id)?;
         if loaded.image.end_offset == Offset::ZERO {
             reject_orphaned_partitions(found)?;
         }
@@ -220,10 +220,10 @@ fn start_epoch(
     let image = loaded.image.clone();
     let epoch = LeaderEpoch::new(loaded.last_epoch.get().saturating_add(1));
     let directory = args.directory.join(METADATA_DIRECTORY);
-    let mut journal = Journal::resume(Arc::clone(&args.env.files), directory, loaded, epoch)
-        .map_err(OpenMetadataError::Journal)?;
+    let mut log = MetadataLog::resume(Arc::clone(&args.env.files), directory, loaded, epoch)
+        .map_err(OpenMetadataError::Log)?;
     let now = args.env.clock.wall();
-    let mut startup = StartupBatches { batches: journal.writer(now), image };
+    let mut startup = StartupBatches { batches: log.writer(now), image };
     startup.elect(election)?;
     startup.append(transition)?;
     let broker_epoch = startup.batches.next_offset().get();
@@ -233,9 +233,9 @@ fn start_epoch(
         broker_epoch,
     )])?;
     startup.append(node.acquire_leadership(&startup.image, broker_epoch))?;
-    journal.append(&startup.batches, now).map_err(|e| OpenMetadataError::Journal(e.into()))?;
-    journal.preallocate();
-    Ok(OpenedLog { journal, image: startup.image, node, broker_epoch })
+    log.append(&startup.batches, now).map_err(|e| OpenMetadataError::Log(e.into()))?;
+    log.preallocate();
+    Ok(OpenedLog { log, image: startup.image, node, broker_epoch })
 }
 
 /// The startup batches and the image that results from them.
@@ -277,7 +277,7 @@ fn read_formatted(
     };
     let end = loaded.image.end_offset;
     let mut replay = Replay::new(std::mem::take(&mut loaded.image));
-    journal::replay_snapshot(&bytes, &mut replay).map_err(|reason| {
+    log::replay_snapshot(&bytes, &mut replay).map_err(|reason| {
         OpenMetadataError::Unusable(format!(
             "{}: {reason}; remove it to start at the feature levels of Kafka 4.0",
             path.display()

@@ -17,7 +17,7 @@ use super::apply::Replay;
 use super::cluster_version;
 use super::etcd::{Deposed, EtcdError, Incarnation, Kept, Urgency};
 use super::image::Image;
-use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
+use super::log::{BatchWriter, encode_snapshot, replay_snapshot};
 use super::producer_ids::{allocated_below, next_after_restore};
 use super::schema_ids::gap_record;
 
@@ -336,7 +336,7 @@ fn read_image_after(
         next = entry.previous;
     };
     for (offsets, batches) in later.into_iter().rev() {
-        super::journal::replay_batches(&batches, end..offsets.end, &mut replay)
+        super::log::replay_batches(&batches, end..offsets.end, &mut replay)
             .map_err(|error| invalid(&error))?;
         end = offsets.end;
     }

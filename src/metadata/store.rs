@@ -28,8 +28,8 @@ use super::apply::{ChangedKeys, ImageBuilder, Spares};
 use super::change::{DirectoryAssignment, MetadataError, ProducerIdBlock, TopicRef};
 use super::collisions::CollisionIndex;
 use super::image::Image;
-use super::journal::{AppendError, BatchWriter, Journal};
 use super::lifecycle::Node;
+use super::log::{AppendError, BatchWriter, MetadataLog};
 use super::open::{self, OpenMetadata, OpenMetadataError, ValidatedLog};
 use super::own_configs::OwnConfigs;
 use super::placement::LogDirectories;
@@ -73,7 +73,7 @@ pub struct MetadataStore {
 /// The state under the writer lock.
 struct Writer {
     /// `None` in a cluster.
-    journal: Option<Journal>,
+    log: Option<MetadataLog>,
     fatal_error: Option<Arc<io::Error>>,
     /// A snapshot is due once this many bytes have been appended since the last one.
     next_snapshot_bytes: u64,
@@ -113,18 +113,18 @@ impl MetadataStore {
         let was_kafka_last = previous.is_some_and(|broker| !broker.is_by_highwater());
         let claimed =
             OwnConfigs::new(args.env.files.as_ref(), &args.directory).claim(was_kafka_last);
-        claimed.map_err(OpenMetadataError::Journal)?;
+        claimed.map_err(OpenMetadataError::Log)?;
         let opened = open::open(&args, validated)?;
         let store = Self::new(
             args,
             opened.node,
             opened.image,
             opened.broker_epoch,
-            opened.journal.epoch(),
-            Some(opened.journal),
+            opened.log.epoch(),
+            Some(opened.log),
         );
         let set = |changes| store.alter_configs(changes).map_err(io::Error::other);
-        store.own_configs().restore(&store.image(), set).map_err(OpenMetadataError::Journal)?;
+        store.own_configs().restore(&store.image(), set).map_err(OpenMetadataError::Log)?;
         Ok(Self { previous_broker_epoch, ..store })
     }
 
@@ -138,7 +138,7 @@ impl MetadataStore {
         image: Image,
         broker_epoch: i64,
         leader_epoch: LeaderEpoch,
-        journal: Option<Journal>,
+        log: Option<MetadataLog>,
     ) -> Self {
         let usable = node.log_directories.clone();
         Self {
@@ -157,7 +157,7 @@ impl MetadataStore {
             size_limit: Mutex::new(None),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
-                journal,
+                log,
                 fatal_error: None,
                 next_snapshot_bytes: args.snapshot_after_bytes,
                 spares: Spares::default(),
@@ -228,7 +228,7 @@ impl MetadataStore {
             return Ok(());
         }
         let plan = move |planner: &mut Planner| planner.assign_directories(&assignments);
-        self.change(plan).map_err(MetadataError::Journal)
+        self.change(plan).map_err(MetadataError::Log)
     }
 
     /// Finalizes validated feature levels in one append to the metadata log. Blocks.
@@ -246,7 +246,7 @@ impl MetadataStore {
     pub fn append(&self, records: Vec<MetadataRecord>) -> Result<(), MetadataError> {
         let plan =
             |planner: &mut Planner| records.into_iter().for_each(|record| planner.emit(record));
-        self.change(plan).map_err(MetadataError::Journal)
+        self.change(plan).map_err(MetadataError::Log)
     }
 
     /// The epoch in which this node leads the metadata log.
@@ -282,7 +282,7 @@ impl MetadataStore {
 
     /// Allocates a block of producer ids. Blocks.
     pub fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, MetadataError> {
-        self.change(Planner::allocate_producer_ids).map_err(MetadataError::Journal)?
+        self.change(Planner::allocate_producer_ids).map_err(MetadataError::Log)?
     }
 
     /// Epoch of this node's registration, for `.kafka_cleanshutdown`.
@@ -311,38 +311,38 @@ impl MetadataStore {
     /// Writes the records of a clean shutdown and closes the log. Later changes fail. Blocks.
     pub fn close(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
-        let Writer { journal: Some(journal), fatal_error, .. } = &mut *writer else {
+        let Writer { log: Some(log), fatal_error, .. } = &mut *writer else {
             return Ok(());
         };
         if let Some(error) = fatal_error {
-            return Err(MetadataError::Journal(Arc::clone(error)));
+            return Err(MetadataError::Log(Arc::clone(error)));
         }
         let image = self.image();
         let now = self.env.clock.wall();
-        let mut batches = journal.writer(now);
+        let mut batches = log.writer(now);
         batches.change(
             self.node.resign_leadership(&image, self.local.epoch),
             image.metadata_version(),
         );
-        let written = journal.append(&batches, now).map_err(|e| Arc::new(e.into()));
+        let written = log.append(&batches, now).map_err(|e| Arc::new(e.into()));
         let closed = io::Error::other("the metadata log is closed");
         *fatal_error = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
-        written.map_err(MetadataError::Journal)?;
-        journal.release_preallocated().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
+        written.map_err(MetadataError::Log)?;
+        log.release_preallocated().map_err(|e| MetadataError::Log(Arc::new(e)))?;
         self.own_configs().save(&image);
         self.write_auxiliary_files_locked(&writer)
     }
 
     fn write_auxiliary_files_locked(&self, writer: &Writer) -> Result<(), MetadataError> {
         let image = self.image();
-        let Some(journal) = &writer.journal else { return Ok(()) };
+        let Some(log) = &writer.log else { return Ok(()) };
         let write = || {
-            if image.quorum.kraft_version > 0 && journal.starts_at_zero() {
-                journal.write_bootstrap_checkpoint(&image, self.env.clock.wall())?;
+            if image.quorum.kraft_version > 0 && log.starts_at_zero() {
+                log.write_bootstrap_checkpoint(&image, self.env.clock.wall())?;
             }
-            journal.write_auxiliary_files(&image, self.local.id)
+            log.write_auxiliary_files(&image, self.local.id)
         };
-        write().map_err(|e| MetadataError::Journal(Arc::new(e)))
+        write().map_err(|e| MetadataError::Log(Arc::new(e)))
     }
 
     /// Queues `plan` and returns its result once it is durable and published.
@@ -425,11 +425,11 @@ impl MetadataStore {
             writer.spares = spares;
             log.incarnation.begin_publishing(id);
             log.set_applied(id, self.publish(&old, new, changed));
-        } else if let Some(journal) = &mut writer.journal {
-            journal.append(&batches, now)?;
+        } else if let Some(log) = &mut writer.log {
+            log.append(&batches, now)?;
             writer.spares = spares;
             let new = self.publish(&old, new, changed);
-            journal.preallocate();
+            log.preallocate();
             self.snapshot_if_due(writer, &new);
         }
         Ok(())
@@ -479,19 +479,19 @@ impl MetadataStore {
 
     /// Writes a snapshot if one is due. Earlier changes are durable even if this fails.
     fn snapshot_if_due(&self, writer: &mut Writer, image: &Image) {
-        let Some(journal) = &mut writer.journal else { return };
-        let is_due = journal.bytes_since_snapshot() >= writer.next_snapshot_bytes;
-        if !is_due && !journal.needs_snapshot_for_kafka() {
+        let Some(log) = &mut writer.log else { return };
+        let is_due = log.bytes_since_snapshot() >= writer.next_snapshot_bytes;
+        if !is_due && !log.needs_snapshot_for_kafka() {
             return;
         }
-        let written = journal.write_snapshot(image, self.env.clock.wall());
+        let written = log.write_snapshot(image, self.env.clock.wall());
         // A snapshot for Kafka alone must not shorten the time that a restore can reach.
-        let keeps_history = !is_due && journal.segment_bytes() < self.snapshot_after_bytes;
+        let keeps_history = !is_due && log.segment_bytes() < self.snapshot_after_bytes;
         let rolled = written.map(|()| {
             if !keeps_history {
-                return journal.roll_after_snapshot();
+                return log.roll_after_snapshot();
             }
-            journal.keep_history_after_snapshot();
+            log.keep_history_after_snapshot();
             Ok(())
         });
         match rolled {
@@ -502,8 +502,7 @@ impl MetadataStore {
             }
             Err(error) | Ok(Err(error)) => {
                 warn!(%error, "failed to write a metadata snapshot; will retry later");
-                writer.next_snapshot_bytes =
-                    journal.bytes_since_snapshot() + self.snapshot_after_bytes;
+                writer.next_snapshot_bytes = log.bytes_since_snapshot() + self.snapshot_after_bytes;
             }
         }
     }
@@ -530,7 +529,7 @@ fn log_fatal_error(error: io::Error) -> Arc<io::Error> {
 }
 
 fn fail_all(count: usize, error: &Arc<io::Error>) -> Vec<Result<TopicId, MetadataError>> {
-    (0..count).map(|_| Err(MetadataError::Journal(Arc::clone(error)))).collect()
+    (0..count).map(|_| Err(MetadataError::Log(Arc::clone(error)))).collect()
 }
 
 impl fmt::Debug for MetadataStore {

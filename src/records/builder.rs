@@ -1,4 +1,4 @@
-//! Builds magic 2 batches, for the coordinators, the metadata journal, recompression, the command
+//! Builds magic 2 batches, for the coordinators, the metadata log, recompression, the command
 //! line producer and tests.
 
 use std::io;

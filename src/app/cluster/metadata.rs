@@ -6,7 +6,7 @@ use std::io;
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 use highwater_metadata::etcd::{ClusterState, MetadataRoot, Stored};
-use highwater_metadata::journal::{replay_batches, replay_snapshot};
+use highwater_metadata::log::{replay_batches, replay_snapshot};
 use highwater_metadata::{Image, Replay, cluster_version, shared_log, transitions};
 use highwater_observe::warn;
 use highwater_storage::remote::Marker;

@@ -7,7 +7,7 @@ use highwater_types::{BrokerId, PartitionIndex, TopicId};
 use super::{MetadataStore, fail_all};
 use crate::apply::removes_credential;
 use crate::change::{ChangeError, ConfigChange, MetadataError, NewTopic, SizeLimitExceeded};
-use crate::journal::Journal;
+use crate::log::MetadataLog;
 use crate::planner::Planner;
 use crate::records::MetadataRecord;
 use crate::size_limit::{Addition, SizeLimit, Sizes};
@@ -76,14 +76,14 @@ impl MetadataStore {
         self.admit(Addition::Partitions(added.len())).map_err(ChangeError::OverLimit)?;
         let plan =
             move |planner: &mut Planner| planner.create_partitions(topic, current_count, added);
-        Ok(self.change(plan).map_err(MetadataError::Journal)??)
+        Ok(self.change(plan).map_err(MetadataError::Log)??)
     }
 
     /// Changes configs in one append to the metadata log. Blocks.
     pub fn alter_configs(&self, changes: Vec<ConfigChange>) -> Result<(), ChangeError> {
         self.admit(Addition::Configs(&changes)).map_err(ChangeError::OverLimit)?;
         let plan = move |planner: &mut Planner| planner.change_configs(changes);
-        Ok(self.change(plan).map_err(MetadataError::Journal)??)
+        Ok(self.change(plan).map_err(MetadataError::Log)??)
     }
 
     /// Creates ACLs that do not exist yet, as one atomic change. Blocks.
@@ -102,7 +102,7 @@ impl MetadataStore {
             // Kafka may lose other credentials when it replays a removal.
             let mut writer = self.writer.lock();
             if writer.fatal_error.is_none() {
-                writer.journal.iter_mut().for_each(Journal::require_snapshot_for_kafka);
+                writer.log.iter_mut().for_each(MetadataLog::require_snapshot_for_kafka);
                 self.snapshot_if_due(&mut writer, &self.image());
             }
         }

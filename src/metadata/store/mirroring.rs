@@ -27,14 +27,14 @@ impl MetadataStore {
                     planner.raise_leader_epoch(topic, partition, epoch);
                 }
             };
-            self.change(plan).map_err(MetadataError::Journal)
+            self.change(plan).map_err(MetadataError::Log)
         })
     }
 
     /// Passes over `count` producer ids. Blocks.
     pub fn skip_producer_ids(&self, count: i64) -> Result<(), MetadataError> {
         let plan = move |planner: &mut Planner| planner.advance_producer_ids(count).map(drop);
-        self.change(plan).map_err(MetadataError::Journal)?
+        self.change(plan).map_err(MetadataError::Log)?
     }
 
     /// Makes all ACLs count as copied. Blocks.

@@ -13,8 +13,8 @@ use crate::apply::Replay;
 use crate::change::MetadataError;
 use crate::etcd::Deposed;
 use crate::image::Image;
-use crate::journal::replay_batches;
 use crate::lifecycle::Node;
+use crate::log::replay_batches;
 use crate::open::OpenMetadata;
 use crate::records::MetadataRecord;
 use crate::shared_log::{SharedLock, SharedLog};
@@ -193,7 +193,7 @@ impl MetadataStore {
         let image = self.image();
         let epoch = self.leader_epoch;
         let now = self.env.clock.wall();
-        let bytes = crate::journal::encode_snapshot(&image, epoch, now, now);
+        let bytes = crate::log::encode_snapshot(&image, epoch, now, now);
         EncodedSnapshot { end: image.end_offset, epoch, bytes }
     }
 }

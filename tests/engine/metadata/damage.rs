@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{FileSystem, OpenMode};
-use highwater_metadata::journal::rewind::{RewindError, rewind};
-use highwater_metadata::journal::{AppendError, Journal};
+use highwater_metadata::log::rewind::{RewindError, rewind};
+use highwater_metadata::log::{AppendError, MetadataLog};
 use highwater_metadata::records::{MetadataRecord, Versioned};
-use highwater_metadata::{MetadataLocation, NodeIdentity, ValidatedLog, journal};
+use highwater_metadata::{MetadataLocation, NodeIdentity, ValidatedLog, log as metadata_log};
 use highwater_types::{BrokerId, LeaderEpoch, Timestamp};
 
 use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
@@ -20,13 +20,14 @@ fn log() -> PathBuf {
     format!("{DIRECTORY}/{:020}.log", 0).into()
 }
 
-fn resume(disk: &SimulatedDisk) -> Journal {
-    let loaded = journal::load(disk, Path::new(DIRECTORY), "").unwrap();
-    Journal::resume(Arc::new(disk.clone()), DIRECTORY.into(), loaded, LeaderEpoch::new(1)).unwrap()
+fn resume(disk: &SimulatedDisk) -> MetadataLog {
+    let loaded = metadata_log::load(disk, Path::new(DIRECTORY), "").unwrap();
+    MetadataLog::resume(Arc::new(disk.clone()), DIRECTORY.into(), loaded, LeaderEpoch::new(1))
+        .unwrap()
 }
 
 /// Appends `batches` single-record batches in one write.
-fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), AppendError> {
+fn append(journal: &mut MetadataLog, batches: usize, time: i64) -> Result<(), AppendError> {
     let mut writer = journal.writer(Timestamp::new(time));
     let value = Versioned { version: 0, record: MetadataRecord::NoOp }.encode();
     (0..batches).for_each(|_| writer.data(std::slice::from_ref(&value)));
@@ -157,7 +158,7 @@ fn a_rewind_is_exact_or_refused_whichever_deleted_files_a_power_cut_brings_back(
     for time in 1..=6 {
         append(&mut journal, 1, time).unwrap();
         if time == 2 || time == 4 {
-            let image = journal::load(&disk, directory, "").unwrap().image;
+            let image = metadata_log::load(&disk, directory, "").unwrap().image;
             journal.write_snapshot(&image, Timestamp::new(time)).unwrap();
             let before = disk.copy();
             journal.roll_after_snapshot().unwrap();

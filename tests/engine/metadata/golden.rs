@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use highwater_env::{Disk, Env};
-use highwater_metadata::journal::{ControlRecord, LoadedLog};
+use highwater_metadata::log::{ControlRecord, LoadedLog};
 use highwater_metadata::records::Versioned;
 use highwater_metadata::{
     ConfigChange, ConfigResource, Image, MetadataStore, NewTopic, OpaqueKey, OpenMetadata, Topic,
-    journal,
+    log as metadata_log,
 };
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::record::Records;
@@ -26,7 +26,7 @@ const CLEAN: [&str; 3] = ["clean-4.4", "clean-4.3", "clean-3.9"];
 
 fn load(golden: &MetadataLog) -> LoadedLog {
     let directory = golden.directory();
-    journal::load(&Disk, &directory, "Z29sZGVuLWNsdXN0ZXItMQ").unwrap()
+    metadata_log::load(&Disk, &directory, "Z29sZGVuLWNsdXN0ZXItMQ").unwrap()
 }
 
 fn open(golden: &MetadataLog, snapshot_after_bytes: u64) -> MetadataStore {

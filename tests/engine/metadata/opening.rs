@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use highwater_env::{Disk, Env};
-use highwater_metadata::journal::{BatchWriter, ControlRecord};
+use highwater_metadata::log::{BatchWriter, ControlRecord};
 use highwater_metadata::records::{FeatureLevel, MetadataRecord, TopicRecord, Versioned};
-use highwater_metadata::{MetadataStore, OpenMetadata, Voter, journal};
+use highwater_metadata::{MetadataStore, OpenMetadata, Voter, log as metadata_log};
 use highwater_records::scan::scan;
 use highwater_storage::LogDirectory;
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, Uuid};
@@ -198,7 +198,7 @@ fn a_directory_that_kafka_formatted_and_never_started_keeps_its_levels_and_voter
 }
 
 fn load(root: &Path) -> highwater_metadata::Image {
-    journal::load(&Disk, &root.join("__cluster_metadata-0"), "").unwrap().image
+    metadata_log::load(&Disk, &root.join("__cluster_metadata-0"), "").unwrap().image
 }
 
 /// Returns a new directory, the metadata log of a killed Kafka, and the positions of its batches.

@@ -76,7 +76,7 @@ impl Change {
     /// predicts.
     fn apply(&self, store: &MetadataStore, model: &Model) -> Result<bool, ChangeError> {
         match (self.submit(store, model), self.is_valid(model)) {
-            (Err(error @ ChangeError::Failed(MetadataError::Journal(_))), _) => Err(error),
+            (Err(error @ ChangeError::Failed(MetadataError::Log(_))), _) => Err(error),
             (Ok(()), true) => Ok(true),
             (
                 Err(ChangeError::Failed(
@@ -248,7 +248,7 @@ fn a_disk_failure_stops_the_store_and_changes_stay_atomic() {
             assert!(in_flight.is_some(), "the disk failed");
             assert_eq!(Model::of(&store), model, "a failed change must not be visible");
             let again = store.allocate_producer_ids();
-            assert!(matches!(again, Err(MetadataError::Journal(_))));
+            assert!(matches!(again, Err(MetadataError::Log(_))));
         }
         let left = disk.crashed(random.next_u64());
         let found = Model::of(&try_open(&left, seed + 1, 1500).unwrap());
@@ -330,5 +330,5 @@ fn a_closed_store_rejects_changes() {
     let disk = SimulatedDisk::new();
     let store = try_open(&disk, 1, u64::MAX).unwrap();
     store.close().unwrap();
-    assert!(matches!(store.allocate_producer_ids(), Err(MetadataError::Journal(_))));
+    assert!(matches!(store.allocate_producer_ids(), Err(MetadataError::Log(_))));
 }

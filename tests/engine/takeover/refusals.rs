@@ -7,7 +7,7 @@ use std::path::Path;
 use highwater_app::{Preflight, StartArgs, start};
 use highwater_config::{BrokerSettings, Sources, load};
 use highwater_env::{Disk, Env};
-use highwater_metadata::journal::{BatchWriter, ControlRecord, Voter};
+use highwater_metadata::log::{BatchWriter, ControlRecord, Voter};
 use highwater_metadata::records::{
     ConfigRecord, FeatureLevel, MetadataRecord, PartitionRecord, RegisterBroker, TopicRecord,
 };

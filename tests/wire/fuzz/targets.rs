@@ -11,7 +11,7 @@ use highwater_kafka::api_table::{Api, Body};
 use highwater_kafka::codec::produce::ProduceRequest;
 use highwater_kafka::guard;
 use highwater_log::{BatchRules, validate_batch, validate_batch_inline};
-use highwater_metadata::journal::{ControlRecord, quorum_state as quorum, replay_snapshot};
+use highwater_metadata::log::{ControlRecord, quorum_state as quorum, replay_snapshot};
 use highwater_metadata::records::Versioned;
 use highwater_metadata::{Image, Replay};
 use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};

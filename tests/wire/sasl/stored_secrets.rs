@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use highwater_app::StartArgs;
 use highwater_env::{Clock, Disk, Env, ManualClock};
-use highwater_metadata::journal;
-use highwater_metadata::journal::rewind::rewind;
+use highwater_metadata::log as metadata_log;
+use highwater_metadata::log::rewind::rewind;
 
 use super::FLAGS;
 use super::client::*;
@@ -97,7 +97,7 @@ async fn deleting_users_gives_kafka_a_snapshot_and_keeps_the_history() {
     for name in ["a", "b", "c"] {
         clock.advance_ms(1_000);
         assert_eq!(alter(broker.addresses(), &[name], vec![]).await, [0]);
-        assert!(!journal::load(&Disk, &log, "").unwrap().misleads_kafka);
+        assert!(!metadata_log::load(&Disk, &log, "").unwrap().misleads_kafka);
         assert_eq!(modes(&log, ".checkpoint").len(), 2);
     }
     broker.stop().await.unwrap();
@@ -133,7 +133,7 @@ async fn frequent_deletions_do_not_let_the_log_grow_without_limit() {
         assert_eq!(alter(broker.addresses(), &["a"], vec![]).await, [0]);
     }
     broker.stop().await.unwrap();
-    let loaded = journal::load(&Disk, &root.path().join(METADATA), "").unwrap();
+    let loaded = metadata_log::load(&Disk, &root.path().join(METADATA), "").unwrap();
     assert!(loaded.active.unwrap().good_bytes < 4_000);
     assert_eq!(modes(&root.path().join(METADATA), ".log").len(), 1);
 }

@@ -20,7 +20,7 @@ use highwater_env::{ByteBudget, EntryKind, Env, FileSystem, Mistake, OpenMode, w
 use highwater_log::tiering::{LogImports, SegmentCheck, with_replacements};
 use highwater_log::{OpenLog, TailPool};
 use highwater_metadata::etcd::{Cuts, Export, MetadataRoot, View};
-use highwater_metadata::journal::{self, SnapshotId};
+use highwater_metadata::log::{self as metadata_log, SnapshotId};
 use highwater_metadata::{
     Image, cluster_version, producer_ids, schema_ids, shared_log, transitions,
 };
@@ -269,7 +269,7 @@ fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> 
     image.next_producer_id = producer_ids::next_after_restore(&image, env.random.as_ref());
     schema_ids::set_gap(&mut image, env.random.as_ref());
     let id = SnapshotId { end: image.end_offset, epoch: Entry::EPOCH };
-    journal::import(
+    metadata_log::import(
         files,
         &directory.join(METADATA_DIRECTORY),
         id,

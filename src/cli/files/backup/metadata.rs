@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, PinBudget, PinnedFile};
 use highwater_metadata::Image;
-use highwater_metadata::journal::{self, LoadError, LoadedLog, SnapshotId};
+use highwater_metadata::log::{self as metadata_log, LoadError, LoadedLog, SnapshotId};
 use highwater_metadata::records::{MetadataRecord, Versioned};
 use highwater_storage::METADATA_DIRECTORY;
 use highwater_types::{Timestamp, TopicId};
@@ -37,7 +37,7 @@ pub(super) struct MetadataFile {
 pub(super) fn load(files: &dyn FileSystem, log_dirs: &LogDirs) -> Result<LoadedLog, AttemptError> {
     let path = log_dirs.metadata_path();
     let before = names(files, &path)?;
-    journal::load(files, &path, &log_dirs.identity().cluster_id).map_err(|error| match error {
+    metadata_log::load(files, &path, &log_dirs.identity().cluster_id).map_err(|error| match error {
         LoadError::Io { path, source } => AttemptError::at(&path)(source),
         _ if names(files, &path).is_ok_and(|now| now != before) => concurrent_snapshot_error(),
         error => BackupError::Refused(error.to_string()).into(),

@@ -15,7 +15,7 @@ use highwater_cli_base::datetime::{format_timestamp, parse_timestamp};
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::output::table::printable;
 use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
-use highwater_metadata::journal::rewind::skip_ids;
+use highwater_metadata::log::rewind::skip_ids;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
 use highwater_storage::{METADATA_DIRECTORY, MetaProperties, checksum};
 use highwater_types::Timestamp;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_cli_base::CommandError;
 use highwater_env::{EntryKind, FileSystem};
-use highwater_metadata::journal::quorum_state;
+use highwater_metadata::log::quorum_state;
 use highwater_storage::{Checkpoint, CleanShutdown, DirectoryName, MetaProperties};
 use highwater_types::Offset;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use highwater_cli_base::{CommandError, failed};
 use highwater_log::topic_id_in;
-use highwater_metadata::journal::load_for_startup;
-use highwater_metadata::journal::salvage::{LaterRecords, Salvage};
+use highwater_metadata::log::load_for_startup;
+use highwater_metadata::log::salvage::{LaterRecords, Salvage};
 use highwater_metadata::{Image, schema_ids};
 use highwater_storage::{DirectoryName, METADATA_DIRECTORY};
 

@@ -155,7 +155,7 @@ impl From<MetadataError> for CreateTopicError {
             MetadataError::TopicExists(name) => Self::Exists(name.to_string()),
             MetadataError::UnknownTopic
             | MetadataError::PartitionCountChanged(_)
-            | MetadataError::Journal(_)
+            | MetadataError::Log(_)
             | MetadataError::NoProducerIds => Self::Storage(error.to_string()),
         }
     }

@@ -83,7 +83,7 @@ impl From<MetadataError> for CreatePartitionsError {
             MetadataError::UnknownTopic => Self::UnknownTopic,
             MetadataError::TopicExists(_)
             | MetadataError::PartitionCountChanged(_)
-            | MetadataError::Journal(_)
+            | MetadataError::Log(_)
             | MetadataError::NoProducerIds => Self::Storage(error.to_string()),
         }
     }

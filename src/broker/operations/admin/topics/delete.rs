@@ -119,7 +119,7 @@ impl Admin {
                 Err(
                     error @ (MetadataError::TopicExists(_)
                     | MetadataError::PartitionCountChanged(_)
-                    | MetadataError::Journal(_)
+                    | MetadataError::Log(_)
                     | MetadataError::NoProducerIds),
                 ) => Err(DeleteTopicError::Storage(error.to_string()).into()),
             };

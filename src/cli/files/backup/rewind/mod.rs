@@ -29,7 +29,7 @@ use highwater_cli_base::datetime::format_timestamp;
 use highwater_env::FileSystem;
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
-use highwater_metadata::journal::rewind::{self as journal, RewindError as JournalError};
+use highwater_metadata::log::rewind::{self as metadata_log, RewindError as MetadataLogError};
 use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint};
 use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
@@ -157,17 +157,17 @@ fn rewind_metadata(
     log_dirs: &[PathBuf],
     manifest: &Manifest,
     at: Timestamp,
-) -> Result<journal::Rewound, RewindError> {
+) -> Result<metadata_log::Rewound, RewindError> {
     let directory = metadata_directory(files, log_dirs)?;
-    journal::rewind(files, &directory, &manifest.cluster_id, at).map_err(|error| match error {
-        JournalError::Load(error) => RewindError::Refused(error.to_string()),
-        JournalError::TooEarly { from } => RewindError::Refused(format!(
+    metadata_log::rewind(files, &directory, &manifest.cluster_id, at).map_err(|error| match error {
+        MetadataLogError::Load(error) => RewindError::Refused(error.to_string()),
+        MetadataLogError::TooEarly { from } => RewindError::Refused(format!(
             "the archive covers {} to {}",
             format_timestamp(from),
             format_timestamp(manifest.snapshot_time)
         )),
-        JournalError::ClockSetBack { before, after } => clock_set_back_error(before, after),
-        JournalError::Io { path, source } => RewindError::Io { path, source },
+        MetadataLogError::ClockSetBack { before, after } => clock_set_back_error(before, after),
+        MetadataLogError::Io { path, source } => RewindError::Io { path, source },
     })
 }
 
@@ -180,13 +180,13 @@ fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
     ))
 }
 
-fn was_deleted(metadata: &journal::Rewound, topic: TopicId) -> bool {
+fn was_deleted(metadata: &metadata_log::Rewound, topic: TopicId) -> bool {
     // A mirror may have created it again with the same id.
     metadata.latest.topic_by_id(topic).is_none() || metadata.removed.contains_key(&topic)
 }
 
 /// The topics that were created, or given more partitions, after the restore point.
-fn later_topics(metadata: &journal::Rewound) -> BTreeSet<String> {
+fn later_topics(metadata: &metadata_log::Rewound) -> BTreeSet<String> {
     let topics = metadata.latest.topics.values();
     let later = topics.filter_map(|topic| match metadata.image.topics_by_id.get(&topic.id) {
         None => Some(topic.name.to_string()),
@@ -197,7 +197,7 @@ fn later_topics(metadata: &journal::Rewound) -> BTreeSet<String> {
 }
 
 /// Messages about topics that existed at the restore point but were deleted before the backup.
-fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
+fn deleted_topics(metadata: &metadata_log::Rewound) -> Vec<String> {
     let topics = metadata.image.topics.values();
     let mut deleted: Vec<String> = topics
         .filter(|topic| was_deleted(metadata, topic.id))
@@ -215,7 +215,7 @@ fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
 }
 
 fn positions_in_deleted_topics(
-    metadata: &journal::Rewound,
+    metadata: &metadata_log::Rewound,
     constraints: &Constraints,
 ) -> BTreeMap<String, Offset> {
     let is_lost = |name: &TopicPartition| {

@@ -23,7 +23,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_config::TimestampType;
-use highwater_metadata::journal::rewind::CLOCK_TOLERANCE_MS;
+use highwater_metadata::log::rewind::CLOCK_TOLERANCE_MS;
 use highwater_records::batch::BatchHeader;
 use highwater_records::marker::read_marker;
 use highwater_records::scan::StoredBatch;

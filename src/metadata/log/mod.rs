@@ -1,4 +1,4 @@
-//! The journal: the files of the metadata log, `__cluster_metadata-0`. It has a single writer, and
+//! The files of the metadata log, `__cluster_metadata-0`. It has a single writer, and
 //! snapshots bound its size.
 //!
 //! | file | content |
@@ -10,7 +10,7 @@
 //! | `leader-epoch-checkpoint`, `partition.metadata` | as in any partition directory |
 //!
 //! There are no indexes: Kafka rebuilds them, and Highwater reads the log sequentially. A
-//! [`Journal`] belongs to the store that opened it and is used by one thread at a time.
+//! [`MetadataLog`] belongs to the store that opened it and is used by one thread at a time.
 
 mod batches;
 mod file_names;
@@ -61,7 +61,7 @@ pub enum AppendError {
     /// be retried.
     #[error("disk full or out of file descriptors: {0}")]
     NoRoom(io::Error),
-    /// The state on disk is unknown, so the journal must not be used again.
+    /// The state on disk is unknown, so the log must not be used again.
     #[error("{0}")]
     Failed(io::Error),
 }
@@ -82,7 +82,7 @@ impl From<AppendError> for io::Error {
 
 /// The metadata log, open for appends in one leader epoch.
 #[derive(Debug)]
-pub struct Journal {
+pub struct MetadataLog {
     files: Arc<dyn FileSystem>,
     directory: PathBuf,
     epoch: LeaderEpoch,
@@ -97,7 +97,7 @@ pub struct Journal {
     synced_offset: synced_offset::Recorder,
 }
 
-impl Journal {
+impl MetadataLog {
     /// Opens the log for appends after `loaded`, in `epoch`. Saves and truncates a torn tail, and
     /// creates the first segment if there is none.
     pub fn resume(
@@ -145,7 +145,7 @@ impl Journal {
         BatchWriter::new(self.end_offset, self.epoch, now)
     }
 
-    /// Appends the batches of a [`Journal::writer`] with one write and one fsync.
+    /// Appends the batches of a [`MetadataLog::writer`] with one write and one fsync.
     pub fn append(&mut self, batches: &BatchWriter, now: Timestamp) -> Result<(), AppendError> {
         let bytes = batches.bytes();
         let written = self.active.good_bytes;
@@ -229,7 +229,7 @@ impl Journal {
         self.needs_snapshot_for_kafka
     }
 
-    /// Records that a SCRAM credential was removed; see [`Journal::needs_snapshot_for_kafka`].
+    /// Records that a SCRAM credential was removed; see [`MetadataLog::needs_snapshot_for_kafka`].
     pub(crate) fn require_snapshot_for_kafka(&mut self) {
         self.needs_snapshot_for_kafka = true;
     }
@@ -251,7 +251,7 @@ impl Journal {
         snapshot::encode(image, self.epoch, self.last_timestamp, now)
     }
 
-    /// Rolls to a new segment after [`Journal::write_snapshot`] and deletes the files that the
+    /// Rolls to a new segment after [`MetadataLog::write_snapshot`] and deletes the files that the
     /// snapshot covers. An error changes nothing.
     pub fn roll_after_snapshot(&mut self) -> io::Result<()> {
         if self.active.base < self.end_offset {
@@ -268,7 +268,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The alternative to [`Journal::roll_after_snapshot`] for a snapshot that only Kafka needs.
+    /// The alternative to [`Self::roll_after_snapshot`] for a snapshot that only Kafka needs.
     /// The log and the snapshot that it starts from stay, so that it can still be rewound.
     pub(crate) fn keep_history_after_snapshot(&mut self) {
         self.bytes_since_snapshot = 0;
