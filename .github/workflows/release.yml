@@ -34,6 +34,8 @@ jobs:
           python-version: "3.15"
       - name: The tag names the version
         run: cargo tree --locked --package highwater --depth 0 | grep -F "highwater $GITHUB_REF_NAME "
+      - name: The code for this platform passes the linter
+        run: cargo clippy --locked -- -Dwarnings
       - run: packaging/build-release --target ${{ matrix.target }} ${{ matrix.options }}
       - run: sudo --preserve-env env "PATH=$PATH" compat/run packages target/packages --only ${{ matrix.checks }}
       - uses: actions/upload-artifact@v4
