@@ -1,4 +1,4 @@
-"""The rules that translate each removed API version, for src/kafka/removed_versions/rewrite.rs."""
+"""The rules that translate each removed API version, for src/kafka/removed_versions/mod.rs."""
 
 from harness.differential.schema import Field, Message, Writer
 from harness.layouts.definitions import Api, supported_apis
