@@ -4,20 +4,32 @@
 //! module path, `highwater_log::recovery`, so these macros turn the underscores in the name of the
 //! crate into `::` at compile time.
 
-/// These crates log as modules of the broker, as in `highwater::broker::partition`.
-const BROKER_CORE: [&str; 2] = ["highwater_broker_partitions", "highwater_broker_operations"];
+/// The beginnings of module paths that have a shorter target, and what replaces them. The names of
+/// loggers, such as `highwater.broker.partition`, do not depend on how the code is grouped.
+pub(crate) const SHORTENED: [(&str, &str); 3] = [
+    ("highwater_broker_partitions", "highwater_broker"),
+    ("highwater_broker_operations", "highwater_broker"),
+    ("highwater_coordinator::groups", "highwater_coordinator"),
+];
 
 /// Returns the name of the crate as the target has it, and the rest of the path.
 const fn split(module_path: &str) -> (&[u8], &[u8]) {
     let path = module_path.as_bytes();
+    let mut row = 0;
+    while row < SHORTENED.len() {
+        let (long, short) = SHORTENED[row];
+        if let Some((start, rest)) = path.split_at_checked(long.len())
+            && start.eq_ignore_ascii_case(long.as_bytes())
+        {
+            return (short.as_bytes(), rest);
+        }
+        row += 1;
+    }
     let mut at = 0;
     while at < path.len() && path[at] != b':' {
         at += 1;
     }
-    let (name, rest) = path.split_at(at);
-    let is_core = name.eq_ignore_ascii_case(BROKER_CORE[0].as_bytes())
-        || name.eq_ignore_ascii_case(BROKER_CORE[1].as_bytes());
-    (if is_core { b"highwater_broker" } else { name }, rest)
+    path.split_at(at)
 }
 
 pub const fn target_len(module_path: &str) -> usize {
@@ -110,9 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn the_core_of_the_broker_logs_as_its_modules() {
-        const PATH: &str = "highwater_broker_partitions::log_dir::space";
-        let target: [u8; target_len(PATH)] = target_bytes(PATH);
+    fn a_grouping_that_loggers_do_not_name_is_left_out() {
+        const CRATE: &str = "highwater_broker_partitions::log_dir::space";
+        let target: [u8; target_len(CRATE)] = target_bytes(CRATE);
         assert_eq!(target_str(&target), "highwater::broker::log_dir::space");
+        const FOLDER: &str = "highwater_coordinator::groups::classic::join";
+        let target: [u8; target_len(FOLDER)] = target_bytes(FOLDER);
+        assert_eq!(target_str(&target), "highwater::coordinator::classic::join");
     }
 }

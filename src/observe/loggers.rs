@@ -141,10 +141,13 @@ mod tests {
     fn every_logger_is_a_module() {
         let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
         for logger in MODULES {
-            let path = logger.replacen("highwater", "src", 1).replace('.', "/");
-            let mut paths = ["broker/", "broker/partitions/", "broker/operations/"]
-                .into_iter()
-                .map(|folder| root.join(path.replace("broker/", folder)));
+            let module = logger.replacen('.', "_", 1).replace('.', "::");
+            let modules = crate::events::SHORTENED.map(|(long, short)| module.replace(short, long));
+            let mut paths = modules.iter().chain([&module]).map(|module| {
+                let (name, rest) = module.split_once("::").unwrap_or((module, "."));
+                root.join(name.replace("highwater", "src").replace('_', "/"))
+                    .join(rest.replace("::", "/"))
+            });
             let exists = paths.any(|path| path.exists() || path.with_extension("rs").exists());
             assert!(exists, "{logger}");
         }
