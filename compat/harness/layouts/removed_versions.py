@@ -17,8 +17,8 @@ def table() -> list[str]:
     lines = [
         "//! How each removed version differs from the oldest current one.",
         "",
-        "use super::rewrite::Rule::{Equals, Fixed, Insert, List, Omit, Structs, Text};",
-        "use super::rewrite::Translation;",
+        "use super::Rule::{Equals, Fixed, Insert, List, Omit, Structs, Text};",
+        "use super::Translation;",
     ]
     for api in supported_apis():
         removed = range(api.oldest_accepted, api.oldest_current)
