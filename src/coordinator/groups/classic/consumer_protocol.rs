@@ -13,6 +13,8 @@
 //! Versions above 3 append fields, which are ignored. Counts in the input are never used to
 //! preallocate.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_metadata::Image;
 
@@ -57,13 +59,17 @@ pub(crate) fn read_subscription(mut bytes: &[u8]) -> Result<Subscription, Malfor
     Ok(Subscription { topics, owned, rack })
 }
 
-/// Reads the topics of a subscription. Later versions only append fields, so every version is
-/// parsed as version 0, as in Kafka.
-pub(crate) fn read_topics(mut bytes: &[u8]) -> Result<Vec<String>, Malformed> {
+/// Adds the topics of a subscription to `topics`, so that a repeated name takes no memory. Later
+/// versions only append fields, so every version is parsed as version 0, as in Kafka.
+pub(crate) fn read_topics(
+    mut bytes: &[u8],
+    topics: &mut BTreeSet<Box<str>>,
+) -> Result<(), Malformed> {
     bytes.try_get_i16().map_err(|_| Malformed)?;
-    let topics = read_list(&mut bytes, read_text)?;
-    read_user_data(&mut bytes)?;
-    Ok(topics)
+    for _ in 0..read_count(&mut bytes)? {
+        topics.insert(read_text(&mut bytes)?.into());
+    }
+    read_user_data(&mut bytes).map(drop)
 }
 
 pub(crate) fn read_assignment(mut bytes: &[u8]) -> Result<Assignment, Malformed> {
@@ -113,11 +119,12 @@ fn read_list<T>(
     bytes: &mut &[u8],
     item: fn(&mut &[u8]) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
+    (0..read_count(bytes)?).map(|_| item(bytes)).collect()
+}
+
+fn read_count(bytes: &mut &[u8]) -> Result<u32, Malformed> {
     let count = bytes.try_get_i32().map_err(|_| Malformed)?;
-    if count < 0 {
-        return Err(Malformed);
-    }
-    (0..count).map(|_| item(bytes)).collect::<Result<Vec<T>, Malformed>>()
+    u32::try_from(count).map_err(|_| Malformed)
 }
 
 fn read_topic(bytes: &mut &[u8]) -> Result<NamedPartitions, Malformed> {
@@ -160,7 +167,15 @@ mod tests {
     const JAVA: &[u8] = b"\x00\x03\x00\x00\x00\x01\x00\x07offsets\xff\xff\xff\xff\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff";
 
     fn topics(bytes: &[u8]) -> Result<Vec<String>, Malformed> {
-        read_topics(bytes)
+        let mut topics = BTreeSet::new();
+        read_topics(bytes, &mut topics)?;
+        Ok(topics.into_iter().map(String::from).collect())
+    }
+
+    #[test]
+    fn a_repeated_topic_is_kept_once() {
+        let repeated = b"\0\0\0\0\0\x03\0\x01t\0\x01t\0\x01t\xff\xff\xff\xff";
+        assert_eq!(topics(repeated), Ok(vec!["t".to_owned()]));
     }
 
     #[test]

@@ -384,8 +384,7 @@ impl ClassicGroup {
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            let names = consumer_protocol::read_topics(&self.subscription_of(member)).ok()?;
-            topics.extend(names.into_iter().map(String::into_boxed_str));
+            consumer_protocol::read_topics(&self.subscription_of(member), &mut topics).ok()?;
         }
         Some(topics)
     }
