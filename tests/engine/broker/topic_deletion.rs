@@ -38,6 +38,30 @@ async fn deletion_during_a_directory_sync_is_not_a_disk_failure() {
     assert_healthy_and_stop(run).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[allow(clippy::await_holding_lock, reason = "the lock stops the deletion halfway")]
+async fn a_topic_that_is_created_during_a_deletion_keeps_its_log() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    send(&run, "t").await;
+    let deleted = run.broker.partitions.open_partitions().remove(0);
+    let slot = deleted.slot().lock();
+    let deletion = tokio::task::spawn_blocking(run.deletion("t"));
+    while !run.broker.partitions.open_partitions().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    run.create("new", 1, &[]);
+    send(&run, "new").await;
+    drop(slot);
+    deletion.await.unwrap();
+    run.stop().await;
+
+    let run = node.start();
+    assert_eq!(run.values("new", 0, 0).await, [(0, "value".to_owned())]);
+    run.stop().await;
+}
+
 /// Restarts the broker so that the first record is in a file but not in the tail cache.
 async fn with_records_in_files() -> (Node, BrokerRun) {
     let node = Node::new();

@@ -387,10 +387,13 @@ impl PartitionRegistry {
     /// topics that it no longer contains. Blocks.
     pub fn apply_image(&self) {
         let Some(_in_use) = self.enter() else { return };
-        let image = self.metadata.image();
         self.next_retention_check.lock().clear();
         self.checked_for_cleaning.lock().clear();
-        for partitions in self.topics() {
+        // Each list is older than the image that it is compared with. Otherwise a topic that has
+        // been created meanwhile would pass for a deleted one.
+        let in_use = self.topics();
+        let image = self.metadata.image();
+        for partitions in in_use {
             match image.topic_by_id(partitions.id) {
                 Some(topic) => self.refresh(topic, &partitions),
                 None => self.remove(&partitions),
@@ -398,6 +401,7 @@ impl PartitionRegistry {
         }
         let mut deleted: Vec<_> =
             self.placement.stored_partitions().into_iter().map(|stored| stored.0).collect();
+        let image = self.metadata.image();
         deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
         // The ids of these topics are no longer known. No topic has the zero id.
         self.remove_unused(Uuid::ZERO, deleted);
