@@ -108,12 +108,19 @@ fn the_other_brokers_are_asked_if_the_only_one_in_the_file_goes_silent() {
     source.move_leader("t", 0, 2).unwrap();
     let [other, silent] = [1, 2].map(|id| source.broker(id).unwrap().address().to_string());
     let mirror = Node::mirror_of(&silent, "", &[]);
-    mirror.await_end("t", 0);
+    produce_once_led(&silent);
+    // A request that is not a fetch would have its whole timeout, so the startup must be over.
+    mirror.await_end("t", 1);
     source.isolate(2).unwrap();
-    let mut connection = crate::support::raw::Connection::open(&other, TIMEOUT).unwrap();
+    produce_once_led(&other);
+    mirror.await_end("t", 2);
+}
+
+#[cfg(feature = "store")]
+fn produce_once_led(broker: &str) {
+    let mut connection = crate::support::raw::Connection::open(broker, TIMEOUT).unwrap();
     wait_for(
         || connection.produce("t", batches::one(1, 1_700_000_000_000)).unwrap().error_code,
         |code| *code == 0,
     );
-    mirror.await_end("t", 1);
 }
