@@ -57,7 +57,7 @@ impl DeliveryContext {
         !self.recovering.is_closed()
     }
 
-    /// Waits until [`Self::is_recovering`] is false. Cancel safe.
+    /// Waits until no recovery is in progress. Cancel safe.
     pub async fn recovered(&self) {
         self.recovering.closed().await;
     }

@@ -62,7 +62,7 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Changes are queued until [`Self::start`].
+    /// Changes are queued until the writer is started.
     pub fn new(
         incarnation: Arc<Incarnation>,
         store: Arc<Store>,

@@ -8,7 +8,7 @@ use highwater_coordinator::groups::TopicVisibility;
 use highwater_security::acl::{Authorizer, Identity, Operation, Resource};
 use highwater_types::TopicName;
 
-/// The form in which a caller travels through the coordinator to [`DescribableTopics`].
+/// The form in which a caller travels through the coordinator to `DescribableTopics`.
 pub fn encode_caller(who: &Identity) -> Bytes {
     format!("{} {}", who.address, who.principal).into()
 }
