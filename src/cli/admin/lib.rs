@@ -1,6 +1,6 @@
 //! The commands that administer a broker or a cluster.
 //!
-//! Release builds do not optimize this crate, so work for each record belongs in a lower one.
+//! Release builds barely optimize this crate, so work for each record belongs in a lower one.
 
 #![deny(unsafe_code)]
 

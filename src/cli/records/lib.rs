@@ -1,7 +1,7 @@
 //! The commands that produce or read records through a broker.
 //!
-//! An async function is compiled in the crate that awaits it, and the crates above this one are not
-//! optimized. So a command's entry point must be a plain function.
+//! An async function is compiled in the crate that awaits it, and the crates above this one are
+//! barely optimized. So a command's entry point must be a plain function.
 
 #![deny(unsafe_code)]
 

@@ -1,6 +1,6 @@
 //! The administrative REST routes: Confluent's API v3, and under `/api/v1` what that lacks.
 //!
-//! Release builds do not optimize this crate, so a route for records belongs in `gateway/rest`.
+//! Release builds barely optimize this crate, so a route for records belongs in `gateway/rest`.
 
 #![deny(unsafe_code)]
 
