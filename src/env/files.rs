@@ -137,13 +137,11 @@ pub trait FileSystem: Send + Sync + Debug {
     /// `fcntl` record lock that Kafka takes. The lock on a `.lock` outlasts the file's removal.
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError>;
     /// Checks whether [`FileSystem::lock`] would find the lock free, without creating the file.
-    fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
-        let _ = path;
+    fn probe_lock(&self, _path: &Path) -> Result<(), LockError> {
         Ok(())
     }
     /// Returns the target of a symbolic link; `None` if `path` is missing or not a link.
-    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
-        let _ = path;
+    fn link_target(&self, _path: &Path) -> io::Result<Option<PathBuf>> {
         Ok(None)
     }
     /// Returns the space on the volume that contains `path`.
@@ -155,15 +153,13 @@ pub trait FileSystem: Send + Sync + Debug {
     }
 
     /// The device and the inode of `path`, which tell it from a copy; `None` where unknown.
-    fn file_id(&self, path: &Path) -> Option<(u64, u64)> {
-        let _ = path;
+    fn file_id(&self, _path: &Path) -> Option<(u64, u64)> {
         None
     }
 
     /// When `path` was created, in nanoseconds since the Unix epoch; `None` where unknown. Unlike
     /// the device, it outlasts a reboot, and unlike the inode, it differs in every copy.
-    fn created_ns(&self, path: &Path) -> Option<u64> {
-        let _ = path;
+    fn created_ns(&self, _path: &Path) -> Option<u64> {
         None
     }
 
@@ -201,10 +197,14 @@ pub trait FileSystem: Send + Sync + Debug {
 }
 
 /// An open file. Reads and writes are positional, and may run concurrently on several threads.
+///
+/// The required methods make a read-only file: by default, every change and every sync fails.
 #[expect(clippy::len_without_is_empty, reason = "no caller needs is_empty")]
 pub trait File: Send + Sync + Debug {
     /// Writes all of `bytes` at `position`; after an error any prefix may have been written.
-    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
+    fn write_all_at(&self, _bytes: &[u8], _position: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
     /// As [`File::write_all_at`] for `head` followed by `body`, with one system call where possible
     /// (`pwritev`).
     fn write_both_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
@@ -216,8 +216,7 @@ pub trait File: Send + Sync + Debug {
     /// the disk. Never blocks.
     fn read_resident_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>>;
     /// Reports whether `len` bytes at `position` are in the page cache. Never blocks.
-    fn cached(&self, position: u64, len: usize) -> io::Result<Cached> {
-        let _ = (position, len);
+    fn cached(&self, _position: u64, _len: usize) -> io::Result<Cached> {
         Ok(Cached::Unknown)
     }
     /// Disables read-ahead for this handle (`POSIX_FADV_RANDOM`). Best effort.
@@ -233,23 +232,28 @@ pub trait File: Send + Sync + Debug {
     fn set_direct_io(&self, _is_direct: bool) {}
     /// Maps the file's current contents into memory, read-only, if it has at least `len_min` bytes.
     /// An implementation may decline for any reason, and the caller then uses [`File::read_at`].
-    fn map(&self, len_min: u64) -> Option<MappedFile> {
-        let _ = len_min;
+    fn map(&self, _len_min: u64) -> Option<MappedFile> {
         None
     }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Truncates or extends the file.
-    fn set_len(&self, len_bytes: u64) -> io::Result<()>;
+    fn set_len(&self, _len_bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
     /// Starts write-back of the dirty pages without waiting, so that files that are synced in
     /// sequence share the cost of the first sync. Best effort.
     fn begin_sync(&self) {}
     /// `fdatasync`, or `F_FULLFSYNC` on macOS. A failure is fatal: data written since the last
     /// success may be lost even if a retry succeeds.
-    fn sync(&self) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
     /// Sets the modification time, which retention uses for records without timestamps. The change
     /// is not synced.
-    fn set_modified(&self, to: Timestamp) -> io::Result<()>;
+    fn set_modified(&self, _to: Timestamp) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
     /// Writes the range back to the device and waits, without making it durable, so that a later
     /// sync has little left to do. An error is a disk error. Does nothing where unsupported.
     /// Blocks.
@@ -259,12 +263,13 @@ pub trait File: Send + Sync + Debug {
 
     /// Preallocates `len_bytes` at `position` without changing the file's length (`fallocate`).
     /// Does nothing where unsupported, but reports a full disk.
-    fn reserve(&self, position: u64, len_bytes: u64) -> io::Result<()>;
+    fn reserve(&self, _position: u64, _len_bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
     /// Sends bytes from `position` to a socket with zero-copy (`sendfile`). Returns the bytes sent,
     /// or 0 at the end of the file. Blocks on uncached pages. A file for which [`File::cached`]
     /// returns `Unknown` need not support it.
-    fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
-        let _ = (socket, position, len);
+    fn send_to(&self, _socket: BorrowedFd<'_>, _position: u64, _len: usize) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

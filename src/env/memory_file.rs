@@ -3,7 +3,6 @@
 use std::io;
 
 use bytes::Bytes;
-use highwater_types::Timestamp;
 
 use crate::File;
 
@@ -24,28 +23,4 @@ impl File for MemoryFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.len() as u64)
     }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
-        read_only()
-    }
-
-    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
-        read_only()
-    }
-}
-
-fn read_only() -> io::Result<()> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }

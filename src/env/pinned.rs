@@ -15,7 +15,6 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_types::Timestamp;
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
@@ -159,30 +158,6 @@ impl File for PinnedFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.len)
     }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
-        read_only()
-    }
-
-    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
-        read_only()
-    }
-}
-
-fn read_only() -> io::Result<()> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
 #[derive(Debug)]
