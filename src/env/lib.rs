@@ -38,11 +38,8 @@ mod unsynced;
 
 use std::sync::Arc;
 
-pub use self::io_errors::{is_disk_full, is_out_of_descriptors};
-pub use self::io_errors::{is_path_error, is_resource_exhausted};
 pub use aligned_buffer::AlignedBuffer;
-pub use budget::Pool;
-pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit, borrowing_limit};
+pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit, Pool, borrowing_limit};
 pub use cached::Cached;
 pub use clock::{
     Backoff, Clock, ClockReading, Elapsed, ManualClock, STEP_MS_MIN, Sleep, SteadyTime, StepFilter,
@@ -55,12 +52,12 @@ pub use files::{
 };
 pub use inputs::{canonical_host_name, read_regular_file, read_to_end, real_path, resolve_host};
 pub use interrupt::raise_default_interrupt;
+pub use io_errors::{is_disk_full, is_out_of_descriptors, is_path_error, is_resource_exhausted};
 pub use io_runtime::IoRuntime;
 pub use io_runtime::shut_down_in_background;
 pub use listening_socket::ListeningSocket;
 pub use mapped::MappedFile;
-pub use memory::memory_limit;
-pub use memory::{trim_heap, trim_heap_above, tune_allocator};
+pub use memory::{memory_limit, trim_heap, trim_heap_above, tune_allocator};
 pub use memory_file::MemoryFile;
 pub use mistakes::Mistake;
 pub use overlay::{Change, Overlay};
@@ -75,10 +72,7 @@ pub use shutdown::Shutdown;
 pub use standard_output::is_standard_output_redirected_to_file;
 pub use step::{BoxFuture, Step, off_thread, poll_off_thread};
 pub use tasks::map_parallel;
-pub use tasks::{
-    block_on, lower_thread_priority, spawn, spawn_blocking, spawn_blocking_boxed, spawn_thread,
-    yield_now,
-};
+pub use tasks::{block_on, lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
 pub use thread_time::ThreadTime;
 pub use unsynced::Unsynced;
 

@@ -166,7 +166,6 @@ impl Overlay {
 impl FileSystem for Overlay {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let found = self.file(path)?;
-        let new = || Arc::new(Content::empty(Arc::clone(&self.usage)));
         let content = match (mode, found) {
             (OpenMode::CreateNew, Some(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
             (OpenMode::Existing | OpenMode::ReadOnly, None) => {
@@ -180,7 +179,7 @@ impl FileSystem for Overlay {
                 content
             }
             (OpenMode::CreateNew | OpenMode::CreateOrKeep | OpenMode::CreateOrTruncate, None) => {
-                let content = new();
+                let content = Arc::new(Content::empty(Arc::clone(&self.usage)));
                 self.put(path, Arc::clone(&content));
                 content
             }
@@ -225,13 +224,12 @@ impl FileSystem for Overlay {
         if !self.is_directory(&nodes, path) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let lower = match nodes.get(path) {
+        let mut entries = match nodes.get(path) {
             // A directory created in the overlay hides what was previously at the path.
             Some(Node::Directory) => Vec::new(),
             _ => self.lower.list(path)?,
         };
-        let untouched = |entry: &DirEntry| !nodes.contains_key(&path.join(&entry.name));
-        let mut entries: Vec<DirEntry> = lower.into_iter().filter(untouched).collect();
+        entries.retain(|entry| !nodes.contains_key(&path.join(&entry.name)));
         let inside =
             nodes.range(path.to_owned()..).take_while(|(child, _)| child.starts_with(path));
         for (child, node) in inside.filter(|(child, _)| child.parent() == Some(path)) {

@@ -1,14 +1,13 @@
 //! The two-phase result of a broker operation, which a front end turns into a response.
 
 use std::any::Any;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::sync::Notify;
 
-use crate::spawn_blocking_boxed;
+use crate::tasks::spawn_blocking_boxed;
 
 /// The boxed future of a broker operation.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;

@@ -2,9 +2,10 @@
 //!
 //! The work is boxed, because the runtime's code is compiled again for each type of task.
 
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ where
 
 /// [`spawn_blocking`] for work that is already boxed.
 #[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
-pub fn spawn_blocking_boxed<T: Send + 'static>(
+pub(super) fn spawn_blocking_boxed<T: Send + 'static>(
     work: Box<dyn FnOnce() -> T + Send>,
 ) -> JoinHandle<T> {
     let request = ThreadTime::current();
@@ -83,19 +84,19 @@ fn spawn_boxed_thread<T: Send + 'static>(
 pub fn block_on<T>(task: impl Future<Output = T>) -> T {
     struct Unpark(thread::Thread);
 
-    impl std::task::Wake for Unpark {
-        fn wake(self: std::sync::Arc<Self>) {
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
             self.0.unpark();
         }
     }
 
-    let waker = std::task::Waker::from(std::sync::Arc::new(Unpark(thread::current())));
-    let mut context = std::task::Context::from_waker(&waker);
-    let mut task = std::pin::pin!(task);
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let mut context = Context::from_waker(&waker);
+    let mut task = pin!(task);
     loop {
         match task.as_mut().poll(&mut context) {
-            std::task::Poll::Ready(output) => return output,
-            std::task::Poll::Pending => thread::park(),
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
         }
     }
 }

@@ -72,5 +72,5 @@ fn sysctl<'b>(name: &CStr, buffer: &'b mut [u8]) -> Option<&'b [u8]> {
     // SAFETY: the kernel writes at most `len` bytes, and all pointers outlive the call.
     let result =
         unsafe { libc::sysctlbyname(name.as_ptr(), value, &raw mut len, ptr::null_mut(), 0) };
-    buffer.get(..len).filter(|_| result == 0)
+    if result == 0 { buffer.get(..len) } else { None }
 }

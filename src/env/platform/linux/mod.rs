@@ -3,8 +3,6 @@
 #![allow(unsafe_code, reason = "system calls")]
 
 mod cgroup;
-#[cfg(target_env = "gnu")]
-mod glibc;
 mod lost_writes;
 mod page_cache;
 
@@ -160,14 +158,27 @@ impl Platform for Linux {
         let _ = map.advise(memmap2::Advice::HugePage);
     }
 
+    /// By default glibc creates up to eight arenas per processor, and each retains up to twice the
+    /// largest block ever freed. Instead, each keeps `free_bytes` at its top, and larger
+    /// allocations use `mmap`, so that they are returned to the system when freed. Other allocators
+    /// return free memory by themselves.
     #[cfg(target_env = "gnu")]
     fn limit_allocator(&self, arenas: i32, free_bytes: i32) {
-        glibc::limit_allocator(arenas, free_bytes);
+        for (option, value) in [
+            (libc::M_ARENA_MAX, arenas),
+            (libc::M_MMAP_THRESHOLD, free_bytes),
+            (libc::M_TRIM_THRESHOLD, free_bytes),
+        ] {
+            // SAFETY: `mallopt` may be called at any time, and leaves an unsupported option
+            // unchanged.
+            unsafe { libc::mallopt(option, value) };
+        }
     }
 
     #[cfg(target_env = "gnu")]
     fn trim_heap(&self) {
-        glibc::trim_heap();
+        // SAFETY: `malloc_trim` may be called at any time from any thread.
+        unsafe { libc::malloc_trim(0) };
     }
 
     fn voluntary_switches(&self) -> u64 {
