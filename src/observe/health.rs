@@ -13,8 +13,9 @@ const NOTES_MAX: usize = 1_000;
 const PROBE_LINES_MAX: usize = 20;
 
 /// The broker's lifecycle phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
+    #[default]
     Starting,
     Ready,
     Stopping,
@@ -28,10 +29,10 @@ pub struct OfflineDirectory {
 }
 
 /// The health of one broker. It is rarely read or changed, so one lock suffices.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Health(Mutex<State>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     phase: Phase,
     offline: Vec<OfflineDirectory>,
@@ -40,18 +41,6 @@ struct State {
     /// Limits that stop work, or soon will.
     warnings: BTreeMap<String, String>,
     notes: BTreeMap<String, String>,
-}
-
-impl Default for Health {
-    fn default() -> Self {
-        Self(Mutex::new(State {
-            phase: Phase::Starting,
-            offline: Vec::new(),
-            problems: BTreeMap::new(),
-            warnings: BTreeMap::new(),
-            notes: BTreeMap::new(),
-        }))
-    }
 }
 
 impl Health {

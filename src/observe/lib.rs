@@ -31,8 +31,9 @@ pub use gateway_metrics::{GatewayApi, GatewayMetrics, StatusClass};
 pub use health::{Health, OfflineDirectory, Phase, Warning};
 pub use log_interval::LogInterval;
 pub use loggers::{ROOT_LOGGER, logger_levels, set_logger_level};
-pub use logging::start_logging_to;
-pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
+pub use logging::{
+    InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging, start_logging_to,
+};
 pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom};
 pub use mirror_metrics::{MirrorErrorCause, MirrorMetrics, MirroredAs};

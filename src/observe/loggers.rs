@@ -4,12 +4,13 @@
 //! tools accept no colons in a name. As in Log4j, a logger without a level of its own inherits that
 //! of its closest ancestor, and finally that of `root`. Levels are process-wide.
 
-use crate::warn;
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
+
+use crate::warn;
 
 /// The ancestor of all loggers.
 pub const ROOT_LOGGER: &str = "root";

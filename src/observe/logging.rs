@@ -7,7 +7,7 @@
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use highwater_env as env;
@@ -167,11 +167,10 @@ impl Drop for Line {
     }
 }
 
-static PANICS_LOGGED: OnceLock<()> = OnceLock::new();
-
 /// Installs a panic hook that logs each panic with its location.
 pub fn log_panics() {
-    PANICS_LOGGED.get_or_init(|| {
+    static INSTALL: Once = Once::new();
+    INSTALL.call_once(|| {
         let previous = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             error!(%panic, "a thread panicked; this is a bug, please report it");

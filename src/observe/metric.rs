@@ -68,6 +68,8 @@ pub struct DurationHistogram {
 }
 
 impl DurationHistogram {
+    pub const BOUNDS_MICROS: &[u64] = &BOUNDS_MICROS;
+
     /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
@@ -79,10 +81,6 @@ impl DurationHistogram {
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum()
     }
-}
-
-impl DurationHistogram {
-    pub const BOUNDS_MICROS: &[u64] = &BOUNDS_MICROS;
 
     /// The number of durations in each bucket; the last one is above all bounds.
     pub fn bucket_counts(&self) -> Vec<u64> {

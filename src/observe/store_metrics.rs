@@ -1,32 +1,16 @@
 //! The metrics of the object store, of tiered storage and of a cluster's write-ahead log.
 
 use super::metric::{Counter, DurationHistogram, Gauge, Label, PerLabel, write_family};
+use super::metrics::label;
 use super::sink::MetricSink;
 
-/// A kind of request to the object store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StoreOperation {
-    Put,
-    Get,
-    List,
-    Delete,
-}
-
-impl Label for StoreOperation {
-    const NAME: &'static str = "operation";
-    const ALL: &'static [Self] = &[Self::Put, Self::Get, Self::List, Self::Delete];
-
-    fn index(self) -> usize {
-        self as usize
-    }
-
-    fn text(self) -> &'static str {
-        match self {
-            Self::Put => "put",
-            Self::Get => "get",
-            Self::List => "list",
-            Self::Delete => "delete",
-        }
+label! {
+    /// A kind of request to the object store.
+    StoreOperation as "operation" {
+        Put = "put",
+        Get = "get",
+        List = "list",
+        Delete = "delete",
     }
 }
 
