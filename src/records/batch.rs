@@ -19,6 +19,8 @@ use highwater_config::{Codec, TimestampType};
 use highwater_storage::checksum;
 use highwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
+use super::cursor::field;
+
 #[cfg(test)]
 mod tests;
 
@@ -287,10 +289,4 @@ pub fn set_timestamps_split(
 /// If `batch` is shorter than a header.
 pub fn set_crc(batch: &mut [u8], crc: u32) {
     batch[AT_CRC..AT_CRC + 4].copy_from_slice(&crc.to_be_bytes());
-}
-
-fn field<const N: usize>(bytes: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
-    let mut out = [0; N];
-    out.copy_from_slice(&bytes[at..at + N]);
-    out
 }

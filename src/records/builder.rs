@@ -150,6 +150,8 @@ impl BatchBuilder {
     }
 
     fn header(&self) -> BatchHeader {
+        let BatchTemplate { compression, timestamp_type, transactional, control, .. } =
+            self.template;
         let length = self.bytes.len() - LENGTH_PREFIX;
         BatchHeader {
             base_offset: self.template.base_offset,
@@ -157,7 +159,12 @@ impl BatchBuilder {
             partition_leader_epoch: self.template.partition_leader_epoch,
             magic: MAGIC_V2,
             crc: 0,
-            attributes: self.attributes(),
+            attributes: encode_attributes(
+                compression.codec,
+                timestamp_type,
+                transactional,
+                control,
+            ),
             last_offset_delta: self.count - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
@@ -166,11 +173,5 @@ impl BatchBuilder {
             base_sequence: self.template.base_sequence,
             records_count: self.count,
         }
-    }
-
-    fn attributes(&self) -> i16 {
-        let BatchTemplate { compression, timestamp_type, transactional, control, .. } =
-            self.template;
-        encode_attributes(compression.codec, timestamp_type, transactional, control)
     }
 }

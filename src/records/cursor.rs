@@ -112,6 +112,14 @@ fn long_leb128(bytes: &[u8], len_max: usize) -> Result<(u64, &[u8]), CursorError
     Err(if bytes.len() < len_max { CursorError::Short } else { CursorError::Varint })
 }
 
+/// The `N` bytes at `at`, which the caller knows to be within `bytes`.
+#[inline]
+pub(crate) fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+    let mut out = [0; N];
+    out.copy_from_slice(&bytes[at..at + N]);
+    out
+}
+
 /// Appends zig-zag LEB128.
 pub fn put_varint(to: &mut Vec<u8>, value: i32) {
     put_leb128(to, u64::from(((value << 1) ^ (value >> 31)) as u32));

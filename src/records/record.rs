@@ -118,10 +118,10 @@ impl<'a> Record<'a> {
 
     /// The encoded size, without the length prefix.
     fn body_len(&self) -> usize {
-        let lens = [self.key, self.value].map(|field| nullable_len(field));
         1 + varlong_len(self.timestamp_delta)
             + varlong_len(self.offset_delta.into())
-            + lens.iter().sum::<usize>()
+            + nullable_len(self.key)
+            + nullable_len(self.value)
             + varlong_len(self.headers.count as i64)
             + self.headers.bytes.len()
     }

@@ -7,6 +7,7 @@
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::batch::{BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc};
+use super::cursor::field;
 
 pub mod resync;
 #[cfg(test)]
@@ -49,7 +50,7 @@ pub fn frame(bytes: &[u8]) -> Framing {
         Some(prefix) if bytes.len() > MAGIC_END => prefix,
         _ => return Framing::Partial(MAGIC_END + 1),
     };
-    let size = i32::from_be_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
+    let size = i32::from_be_bytes(field(prefix, 8));
     if size < LENGTH_MIN[0] {
         return Framing::Corrupt(FramingError::SizeTooSmall { size, minimum: LENGTH_MIN[0] });
     }
@@ -134,7 +135,7 @@ impl<'a> StoredBatch<'a> {
     pub fn verify(&self) -> Result<(), BatchDamage> {
         let (stored, computed) = match self.header() {
             Some(header) => (header.crc, compute_crc(self.bytes)),
-            None => (self.u32_at(12), crc32fast::hash(&self.bytes[16..])),
+            None => (u32::from_be_bytes(field(self.bytes, 12)), crc32fast::hash(&self.bytes[16..])),
         };
         if stored != computed {
             return Err(BatchDamage::Checksum { stored, computed });
@@ -150,15 +151,7 @@ impl<'a> StoredBatch<'a> {
     }
 
     fn i64_at(&self, at: usize) -> i64 {
-        let mut raw = [0; 8];
-        raw.copy_from_slice(&self.bytes[at..at + 8]);
-        i64::from_be_bytes(raw)
-    }
-
-    fn u32_at(&self, at: usize) -> u32 {
-        let mut raw = [0; 4];
-        raw.copy_from_slice(&self.bytes[at..at + 4]);
-        u32::from_be_bytes(raw)
+        i64::from_be_bytes(field(self.bytes, at))
     }
 }
 

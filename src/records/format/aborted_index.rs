@@ -7,7 +7,7 @@
 
 use highwater_types::{Offset, ProducerId};
 
-use super::field;
+use crate::cursor::field;
 
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 34;

@@ -14,13 +14,6 @@ pub mod time_index;
 
 use highwater_types::Offset;
 
-/// `N` bytes at `at`, for entries of a fixed length.
-fn field<const N: usize, const LEN: usize>(entry: &[u8; LEN], at: usize) -> [u8; N] {
-    let mut out = [0; N];
-    out.copy_from_slice(&entry[at..at + N]);
-    out
-}
-
 /// Encodes `offset` relative to the segment's base offset.
 ///
 /// # Panics

@@ -10,7 +10,8 @@
 use highwater_types::Offset;
 
 use super::entries::{Entries, Entry};
-use super::{absolute, field, relative};
+use super::{absolute, relative};
+use crate::cursor::field;
 
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 8;

@@ -8,8 +8,8 @@
 use highwater_storage::checksum;
 use highwater_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
-use super::field;
 use crate::batch::crc32c;
+use crate::cursor::field;
 
 const VERSION: i16 = 1;
 /// Bytes before the first entry.

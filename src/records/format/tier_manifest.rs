@@ -182,17 +182,14 @@ impl RemoteSegment {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.id.to_be_bytes());
         out.extend(self.leader_epoch.get().to_be_bytes());
-        out.extend(
-            [self.base_offset, self.end_offset]
-                .iter()
-                .flat_map(|offset| offset.get().to_be_bytes()),
-        );
+        out.extend(self.base_offset.get().to_be_bytes());
+        out.extend(self.end_offset.get().to_be_bytes());
         let checksums = [self.checksum, self.txn_index_checksum];
         out.extend(self.lens.iter().chain(&checksums).flat_map(|value| value.to_be_bytes()));
         let times = [self.first_timestamp, self.largest_timestamp, self.modified];
         out.extend(times.iter().flat_map(|time| time.get().to_be_bytes()));
-        let offsets = [self.offset_of_largest, self.last_abort_marker];
-        out.extend(offsets.iter().flat_map(|offset| offset.get().to_be_bytes()));
+        out.extend(self.offset_of_largest.get().to_be_bytes());
+        out.extend(self.last_abort_marker.get().to_be_bytes());
     }
 
     fn decode(cursor: &mut Cursor<'_>) -> Result<Self, CursorError> {
