@@ -1,5 +1,6 @@
-//! The file system interface. [`Disk`](super::Disk) is the real implementation; tests substitute a
-//! simulated one that loses unsynced data.
+//! The file system interface, and which of its errors do not indicate a failed disk.
+//! [`Disk`](super::Disk) is the real implementation; tests substitute a simulated one that loses
+//! unsynced data.
 
 use std::fmt::Debug;
 use std::io;
@@ -7,10 +8,12 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use highwater_types::Timestamp;
+use rustix::io::Errno;
 
-use super::cached::Cached;
 use super::mapped::MappedFile;
+use super::platform::Cached;
 
 /// How a file is opened. Every mode but `ReadOnly` allows writes. There is no append mode: callers
 /// give explicit positions.
@@ -296,5 +299,61 @@ pub fn write_atomically(files: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io
     match path.parent() {
         Some(directory) => files.sync_dir(directory),
         None => Ok(()),
+    }
+}
+
+/// Lets the readers of files read bytes from elsewhere.
+#[derive(Debug)]
+pub struct MemoryFile(pub Bytes);
+
+impl File for MemoryFile {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let rest = usize::try_from(position).ok().and_then(|start| self.0.get(start..));
+        io::Read::read(&mut rest.unwrap_or_default(), buffer)
+    }
+
+    fn read_resident_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>> {
+        self.read_at(buffer, position).map(Some)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.len() as u64)
+    }
+}
+
+/// True if the disk is full or file descriptors are exhausted. The operation can be retried later.
+pub fn is_resource_exhausted(error: &io::Error) -> bool {
+    is_disk_full(error) || is_out_of_descriptors(error)
+}
+
+/// True if the volume or the user's quota has no space left.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// True if the process or the system is out of file descriptors.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+/// True if a path is missing, has the wrong type or is not accessible. Such an error concerns one
+/// file or its directory, not the disk.
+pub fn is_path_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resource_exhaustion_is_distinct_from_disk_failure() {
+        for errno in [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE] {
+            assert!(is_resource_exhausted(&errno.into()), "{errno}");
+        }
+        for errno in [Errno::IO, Errno::ROFS, Errno::NOENT] {
+            assert!(!is_resource_exhausted(&errno.into()), "{errno}");
+        }
     }
 }

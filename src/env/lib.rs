@@ -9,27 +9,19 @@
 
 mod aligned_buffer;
 mod budget;
-mod cached;
 mod clock;
 mod disk;
 mod files;
 mod inputs;
-mod interrupt;
-mod io_errors;
-mod io_runtime;
 mod listening_socket;
 mod mapped;
-mod memory;
-mod memory_file;
 mod mistakes;
 mod overlay;
 mod pinned;
 mod platform;
-mod private_file;
 mod process;
 mod random;
 mod shutdown;
-mod standard_output;
 mod step;
 mod tasks;
 mod thread_safe;
@@ -40,39 +32,36 @@ use std::sync::Arc;
 
 pub use aligned_buffer::AlignedBuffer;
 pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit, Pool, borrowing_limit};
-pub use cached::Cached;
 pub use clock::{
     Backoff, Clock, ClockReading, Elapsed, ManualClock, STEP_MS_MIN, Sleep, SteadyTime, StepFilter,
     SystemClock, Timeout,
 };
-pub use disk::Disk;
+pub use disk::{Disk, create_private, create_public_directory, restrict_directory, write_public};
 pub use files::{
     DIRECTORY_LOCK_FILE, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem,
-    LockError, OpenMode, SEGMENT_FILE_BYTES_MAX, SMALL_FILE_BYTES_MAX, write_atomically,
+    LockError, MemoryFile, OpenMode, SEGMENT_FILE_BYTES_MAX, SMALL_FILE_BYTES_MAX, is_disk_full,
+    is_out_of_descriptors, is_path_error, is_resource_exhausted, write_atomically,
 };
 pub use inputs::{canonical_host_name, read_regular_file, read_to_end, real_path, resolve_host};
-pub use interrupt::raise_default_interrupt;
-pub use io_errors::{is_disk_full, is_out_of_descriptors, is_path_error, is_resource_exhausted};
-pub use io_runtime::IoRuntime;
-pub use io_runtime::shut_down_in_background;
 pub use listening_socket::ListeningSocket;
 pub use mapped::MappedFile;
-pub use memory::{memory_limit, trim_heap, trim_heap_above, tune_allocator};
-pub use memory_file::MemoryFile;
 pub use mistakes::Mistake;
 pub use overlay::{Change, Overlay};
 pub use pinned::{PinBudget, PinnedFile};
-pub use private_file::{create_private, create_public_directory, restrict_directory, write_public};
+pub use platform::Cached;
 pub use process::{
-    ProcessUsage, descriptor_limit, is_hangup_ignored, process_usage, voluntary_switches,
+    ProcessUsage, descriptor_limit, host_name, is_hangup_ignored,
+    is_standard_output_redirected_to_file, memory_limit, process_usage, raise_default_interrupt,
+    raise_descriptor_limit, trim_heap, trim_heap_above, tune_allocator, variable, variables,
+    voluntary_switches,
 };
-pub use process::{host_name, raise_descriptor_limit, variable, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
 pub use shutdown::Shutdown;
-pub use standard_output::is_standard_output_redirected_to_file;
 pub use step::{BoxFuture, Step, off_thread, poll_off_thread};
-pub use tasks::map_parallel;
-pub use tasks::{block_on, lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
+pub use tasks::{
+    IoRuntime, block_on, lower_thread_priority, map_parallel, shut_down_in_background, spawn,
+    spawn_blocking, spawn_thread, yield_now,
+};
 pub use thread_time::ThreadTime;
 pub use unsynced::Unsynced;
 

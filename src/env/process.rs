@@ -1,10 +1,12 @@
-//! The process's environment, host name, limits and resource usage.
+//! The process: its environment, host name, limits, resource usage, allocator, signals and standard
+//! output.
 
 #![allow(unsafe_code, reason = "system calls")]
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use rustix::fs::{FileType, fstat};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -88,4 +90,52 @@ pub fn raise_descriptor_limit() -> io::Result<Option<u64>> {
 /// Returns the lower of two limits, where `None` is unlimited.
 fn lower_limit(first: Option<u64>, second: Option<u64>) -> Option<u64> {
     first.into_iter().chain(second).min()
+}
+
+/// The allocator gets one arena for each this many bytes of the budget.
+const BUDGET_BYTES_PER_ARENA: usize = 64 << 20;
+/// An arena keeps the budget divided by this in free memory, so that all keep at most an eighth.
+const ARENA_FREE_DIVISOR: usize = 128;
+
+/// Returns the lowest of the limits on this process's memory in bytes: those of its cgroups, its
+/// data segment and the machine. They are known only on Linux.
+pub fn memory_limit() -> Option<u64> {
+    platform().memory_limit()
+}
+
+/// Makes the free memory that the allocator retains follow the size of the budget.
+pub fn tune_allocator(budget_bytes: usize) {
+    let arenas = (budget_bytes / BUDGET_BYTES_PER_ARENA).clamp(2, 16);
+    let free_bytes = (budget_bytes / ARENA_FREE_DIVISOR).clamp(256 << 10, 32 << 20);
+    platform().limit_allocator(arenas as i32, free_bytes as i32);
+}
+
+/// Calls [`trim_heap`] if more than `bytes` are resident. Blocks.
+pub fn trim_heap_above(bytes: usize) {
+    if platform().resident_bytes() > Some(bytes as u64) {
+        trim_heap();
+    }
+}
+
+/// Returns free pages in a fragmented heap to the system. Takes milliseconds, and may block
+/// allocations for that long.
+pub fn trim_heap() {
+    platform().trim_heap();
+}
+
+/// Ends the process as an unhandled SIGINT does, whatever its threads are blocked on.
+pub fn raise_default_interrupt() {
+    // SAFETY: both calls take only constants, and restoring the default action installs no handler.
+    unsafe {
+        libc::signal(libc::SIGINT, libc::SIG_DFL);
+        libc::raise(libc::SIGINT);
+    }
+}
+
+/// True if standard output is a file or a non-terminal device. A pipe may lead to a terminal, so it
+/// does not count.
+pub fn is_standard_output_redirected_to_file() -> bool {
+    let kind = fstat(io::stdout()).map(|stat| FileType::from_raw_mode(stat.st_mode));
+    matches!(kind, Ok(FileType::RegularFile | FileType::CharacterDevice))
+        && !io::stdout().is_terminal()
 }

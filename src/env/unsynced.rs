@@ -12,11 +12,11 @@ use std::sync::mpsc::Sender;
 
 use highwater_types::Timestamp;
 
-use super::cached::Cached;
 use super::files::{
     DirEntry, DiskSpace, File, FileLock, FileStat, FileSystem, LockError, OpenMode,
 };
 use super::mapped::MappedFile;
+use super::platform::Cached;
 
 /// Skips syncs, write-back and preallocation, and forwards everything else.
 #[derive(Debug)]

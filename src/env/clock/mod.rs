@@ -2,11 +2,9 @@
 
 mod backoff;
 mod manual;
-mod reading;
 mod steady;
 #[cfg(test)]
 mod tests;
-mod timeline;
 mod timer;
 
 use std::fmt::Debug;
@@ -17,8 +15,7 @@ use highwater_types::Timestamp;
 
 pub use backoff::Backoff;
 pub use manual::ManualClock;
-pub use reading::ClockReading;
-pub use steady::{STEP_MS_MIN, SteadyTime, StepFilter};
+pub use steady::{ClockReading, STEP_MS_MIN, SteadyTime, StepFilter};
 pub use timer::{Elapsed, Sleep, Timeout};
 
 /// The broker's source of time.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_types::Timestamp;
 use parking_lot::Mutex;
 
-use super::{Clock, ClockReading};
+use super::Clock;
 
 /// A larger change of the wall clock against the monotonic clock is a step.
 pub const STEP_MS_MIN: i64 = 1_000;
@@ -137,6 +137,44 @@ impl dyn Clock + '_ {
         let clocks = ClockReading::of(self);
         let lead_ms = last_seen.get().saturating_sub(clocks.wall.get());
         *latest = Some(SteadyTime::new(clocks, lead_ms.min(0)));
+    }
+}
+
+/// Both clocks at one moment.
+///
+/// Their difference stays constant until the wall clock is set or the machine resumes from suspend.
+/// A thread that is preempted between reading the two clocks would see a step that did not happen,
+/// so each reading is timed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClockReading {
+    /// See [`Clock::wall`].
+    pub wall: Timestamp,
+    /// See [`Clock::monotonic`].
+    pub monotonic: Duration,
+}
+
+impl ClockReading {
+    /// Reads the clocks. A reading that was preempted is repeated a few times.
+    pub fn of(clock: &dyn Clock) -> Self {
+        const RETRIES_MAX: usize = 3;
+        const READING_TIME_MAX: Duration = Duration::from_millis(1);
+        let accurate = (0..RETRIES_MAX).find_map(|_| Self::within(clock, READING_TIME_MAX));
+        accurate.unwrap_or_else(|| Self { wall: clock.wall(), monotonic: clock.monotonic() })
+    }
+
+    /// Reads the clocks once. Returns `None` if that takes longer than `time_max`.
+    pub fn within(clock: &dyn Clock, time_max: Duration) -> Option<Self> {
+        let before = clock.monotonic();
+        let reading = Self { wall: clock.wall(), monotonic: clock.monotonic() };
+        (reading.monotonic.saturating_sub(before) <= time_max).then_some(reading)
+    }
+
+    /// How much further the wall clock has moved than the monotonic clock.
+    pub fn step_ms_since(self, earlier: Self) -> i64 {
+        let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        let monotonic_ms = millis(self.monotonic) - millis(earlier.monotonic);
+        let wall_ms = self.wall.get().saturating_sub(earlier.wall.get());
+        wall_ms.saturating_sub(monotonic_ms)
     }
 }
 

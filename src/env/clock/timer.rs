@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::task::coop;
 
-use super::timeline::ManualTimer;
+use super::manual::ManualTimer;
 
 /// A future that completes at a deadline. Dropping it cancels the timer.
 #[derive(Debug)]

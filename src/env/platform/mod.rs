@@ -12,7 +12,6 @@ mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
 mod posix;
-mod record_lock;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +27,6 @@ use self::Portable as Native;
 use self::linux::Linux as Native;
 #[cfg(target_os = "macos")]
 use self::macos::MacOs as Native;
-use super::cached::Cached;
 
 /// It has no `HIGHWATER_` prefix, because such variables are broker settings.
 const PORTABLE_VARIABLE: &str = "PORTABLE_SYSCALLS";
@@ -200,4 +198,15 @@ pub(super) trait Platform {
 
     /// `setpriority` is no substitute: except on Linux it applies to the whole process.
     fn lower_thread_priority(&self) {}
+}
+
+/// How much of a range of a file is in the page cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cached {
+    /// The whole range is cached, and stays so unless memory pressure evicts it.
+    All,
+    /// At least one page is not cached.
+    Part,
+    /// The kernel does not report it.
+    Unknown,
 }

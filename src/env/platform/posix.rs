@@ -1,17 +1,18 @@
-//! The portable forms that take more than a line.
+//! The portable forms that take more than a line, and `fcntl` record locks on a whole file.
 
 #![allow(unsafe_code, reason = "system calls")]
 
-use std::ffi::c_int;
+use std::ffi::{c_int, c_short};
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::sync::Once;
 
 use memmap2::MmapOptions;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use super::{LockState, record_lock};
+use super::LockState;
 
 /// The address space that [`invalidate_cache`] maps at a time.
 const INVALIDATE_STEP_BYTES: u64 = 64 << 20;
@@ -82,7 +83,7 @@ pub(super) fn unlock(file: &File) -> io::Result<()> {
 
 fn try_flock(file: &File, operation: FlockOperation) -> io::Result<LockState> {
     // Only this query tells which process holds a record lock.
-    if let held @ LockState::Held { .. } = record_lock::query(file, libc::F_GETLK)? {
+    if let held @ LockState::Held { .. } = query_lock(file, libc::F_GETLK)? {
         return Ok(held);
     }
     match flock(file, operation) {
@@ -99,4 +100,27 @@ pub(super) fn voluntary_switches(who: c_int) -> u64 {
     // SAFETY: `usage` outlives the call, which fails only for an invalid pointer or target.
     unsafe { libc::getrusage(who, &raw mut usage) };
     u64::try_from(usage.ru_nvcsw).unwrap_or(0)
+}
+
+pub(super) const WRITE_LOCK: c_short = libc::F_WRLCK as c_short;
+pub(super) const UNLOCK: c_short = libc::F_UNLCK as c_short;
+
+/// Runs a locking `command` with a lock of type `kind`, and returns the lock as the kernel left it.
+pub(super) fn control_lock(file: &File, command: c_int, kind: c_short) -> io::Result<libc::flock> {
+    // SAFETY: flock is a plain C struct for which all zeros is a valid value.
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    lock.l_type = kind;
+    lock.l_whence = libc::SEEK_SET as c_short;
+    // SAFETY: the descriptor is open and `lock` outlives the call.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) };
+    if result == -1 { Err(io::Error::last_os_error()) } else { Ok(lock) }
+}
+
+/// Asks with `command`, a form of `F_GETLK`, whether a write lock would conflict with another lock.
+pub(super) fn query_lock(file: &File, command: c_int) -> io::Result<LockState> {
+    let lock = control_lock(file, command, WRITE_LOCK)?;
+    Ok(match lock.l_type {
+        UNLOCK => LockState::Free,
+        _ => LockState::Held { pid: Some(lock.l_pid).filter(|pid| *pid > 0) },
+    })
 }

@@ -13,9 +13,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use rustix::fs::{Advice, FallocateFlags, MemfdFlags, OFlags};
 use rustix::io::Errno;
 
-use super::record_lock::{self, UNLOCK, WRITE_LOCK};
-use super::{LockState, Platform, posix};
-use crate::cached::Cached;
+use super::posix::{self, UNLOCK, WRITE_LOCK};
+use super::{Cached, LockState, Platform};
 
 /// The niceness of background threads, which gives them about a tenth of a normal thread's CPU time
 /// under contention.
@@ -99,7 +98,7 @@ impl Platform for Linux {
 
     /// Takes an open-file-description lock, because `flock` does not conflict with record locks.
     fn try_lock(&self, file: &File) -> io::Result<LockState> {
-        match record_lock::control(file, libc::F_OFD_SETLK, WRITE_LOCK) {
+        match posix::control_lock(file, libc::F_OFD_SETLK, WRITE_LOCK) {
             Ok(_) => Ok(LockState::Free),
             Err(e) if matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
                 // The holder may have released the lock since.
@@ -112,16 +111,16 @@ impl Platform for Linux {
 
     /// Takes a read lock and then looks for another one, so that a probe needs no lock of its own.
     fn try_lock_directory(&self, directory: &File) -> io::Result<LockState> {
-        record_lock::control(directory, libc::F_OFD_SETLK, libc::F_RDLCK as libc::c_short)?;
+        posix::control_lock(directory, libc::F_OFD_SETLK, libc::F_RDLCK as libc::c_short)?;
         self.lock_state(directory)
     }
 
     fn lock_state(&self, file: &File) -> io::Result<LockState> {
-        record_lock::query(file, libc::F_OFD_GETLK)
+        posix::query_lock(file, libc::F_OFD_GETLK)
     }
 
     fn unlock(&self, file: &File) -> io::Result<()> {
-        record_lock::control(file, libc::F_OFD_SETLK, UNLOCK).map(drop)
+        posix::control_lock(file, libc::F_OFD_SETLK, UNLOCK).map(drop)
     }
 
     fn anonymous_file(&self) -> io::Result<File> {

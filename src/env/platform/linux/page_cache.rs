@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use memmap2::{MmapOptions, MmapRaw};
 use rustix::io::{Errno, ReadWriteFlags};
 
-use crate::cached::Cached;
+use crate::platform::Cached;
 
 pub(super) fn cached(file: &fs::File, position: u64, len: usize) -> io::Result<Cached> {
     if len == 0 {
