@@ -75,7 +75,7 @@ impl Endpoint {
         Request::builder()
             .method(method)
             .uri(target)
-            .header(header::HOST, self.url.authority().map_or("", |authority| authority.as_str()))
+            .header(header::HOST, self.authority())
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, concat!("highwater/", env!("CARGO_PKG_VERSION")))
     }

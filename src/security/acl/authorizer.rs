@@ -10,7 +10,7 @@ use highwater_observe::{Counter, info};
 
 use super::index::AclIndex;
 use super::model::{Operation, Resource};
-use super::policy::{Decision, Identity, Policy};
+use super::policy::{Identity, Policy};
 use crate::audit::{LineRate, TARGET, truncated};
 
 /// The policy, the current ACLs and the audit log.
@@ -18,7 +18,8 @@ use crate::audit::{LineRate, TARGET, truncated};
 pub struct Authorizer {
     pub policy: Policy,
     acls: ArcSwap<AclIndex>,
-    audit: AuditLog,
+    audit_rate: LineRate,
+    denials: Counter,
 }
 
 impl Authorizer {
@@ -27,7 +28,8 @@ impl Authorizer {
         settings.enforces_acls().then(|| Self {
             policy: Policy::new(&settings.super_users(), settings.allows_everyone_if_no_acl()),
             acls: ArcSwap::default(),
-            audit: AuditLog::default(),
+            audit_rate: LineRate::default(),
+            denials: Counter::default(),
         })
     }
 
@@ -45,39 +47,11 @@ impl Authorizer {
 
     /// Writes a denial to the audit log, with the rule that decides it. `now` is monotonic.
     pub fn audit(&self, denial: Denial<'_>, now: Duration) {
-        let acls = self.acls.load();
-        let rule = self.policy.decide(&acls, denial.who, denial.operation, denial.resource);
-        self.audit.record(denial, rule, now);
-    }
-
-    /// The number of denials since startup, including those that got no line.
-    pub fn denials(&self) -> u64 {
-        self.audit.total()
-    }
-}
-
-/// An operation that was requested and is not allowed.
-#[derive(Clone, Copy, Debug)]
-pub struct Denial<'a> {
-    pub who: &'a Identity,
-    pub operation: Operation,
-    pub resource: Resource<'a>,
-    pub api: &'a str,
-}
-
-/// Logs and counts denials.
-#[derive(Debug, Default)]
-pub(super) struct AuditLog {
-    rate: LineRate,
-    total: Counter,
-}
-
-impl AuditLog {
-    /// `now` is monotonic.
-    pub(super) fn record(&self, denial: Denial<'_>, rule: Decision<'_>, now: Duration) {
-        self.total.increment();
-        let Some(suppressed) = self.rate.admit(now) else { return };
+        self.denials.increment();
+        let Some(suppressed) = self.audit_rate.admit(now) else { return };
         let Denial { who, operation, resource, api } = denial;
+        let acls = self.acls.load();
+        let rule = self.policy.decide(&acls, who, operation, resource);
         info!(
             target: TARGET,
             principal = ?truncated(&who.principal),
@@ -92,7 +66,17 @@ impl AuditLog {
         );
     }
 
-    pub(super) fn total(&self) -> u64 {
-        self.total.get()
+    /// The number of denials since startup, including those that got no line.
+    pub fn denials(&self) -> u64 {
+        self.denials.get()
     }
+}
+
+/// An operation that was requested and is not allowed.
+#[derive(Clone, Copy, Debug)]
+pub struct Denial<'a> {
+    pub who: &'a Identity,
+    pub operation: Operation,
+    pub resource: Resource<'a>,
+    pub api: &'a str,
 }

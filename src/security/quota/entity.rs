@@ -1,6 +1,5 @@
-//! Whom a quota is set for (Kafka's `ClientQuotaEntity`).
-//!
-//! Selects entities for DescribeClientQuotas (KIP-546).
+//! Whom a quota is set for (Kafka's `ClientQuotaEntity`), and the filter that selects entities for
+//! DescribeClientQuotas (KIP-546).
 
 use std::fmt;
 

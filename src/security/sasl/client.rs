@@ -52,9 +52,6 @@ enum State<'a> {
     ScramSignature(ServerSignature),
 }
 
-/// The options of the client's JAAS entry.
-struct Options(Option<Entry>);
-
 impl Login {
     /// Reads the files that hold credentials. Blocks.
     pub(crate) fn load(settings: &ClientProperties) -> Result<Self, InvalidSetting> {
@@ -77,8 +74,9 @@ impl Login {
     ) -> Result<Self, InvalidSetting> {
         let user = settings.text("sasl.username");
         // The password of a JAAS entry is not for another user.
-        let options = if user.is_some() { Options(None) } else { Options::load(settings)? };
-        let user = user.or_else(|| options.text("username")).ok_or_else(|| {
+        let entry = if user.is_some() { None } else { jaas_entry(settings)? };
+        let option = |name| entry.as_ref()?.option(name);
+        let user = user.or_else(|| option("username")).ok_or_else(|| {
             let reason =
                 format!("{mechanism} needs a user; give --sasl-user, sasl.username or {JAAS}");
             settings.invalid(MECHANISM, reason)
@@ -86,15 +84,15 @@ impl Login {
         let from_file = settings.text(PASSWORD_FILE).map(|path| read_secret(Path::new(&path)));
         let secret = (from_file.transpose().map_err(|why| settings.invalid(PASSWORD_FILE, why))?)
             .or_else(|| settings.secret("sasl.password"))
-            .or_else(|| options.secret("password"))
+            .or_else(|| option("password").map(Secret::from))
             .or_else(|| settings.variable(PASSWORD_VARIABLE));
         let secret = secret.ok_or_else(|| {
             let reason = format!(
                 "there is no password; give --sasl-password-file or set {PASSWORD_VARIABLE}"
             );
-            settings.invalid(if options.0.is_some() { JAAS } else { "sasl.username" }, reason)
+            settings.invalid(if entry.is_some() { JAAS } else { "sasl.username" }, reason)
         })?;
-        let token_flag = settings.text("highwater.sasl.tokenauth").or(options.text("tokenauth"));
+        let token_flag = settings.text("highwater.sasl.tokenauth").or(option("tokenauth"));
         let is_token = token_flag.is_some_and(|text| text.eq_ignore_ascii_case("true"));
         if is_token && mechanism == Mechanism::Plain {
             return Err(settings.invalid(MECHANISM, "a delegation token needs SCRAM"));
@@ -121,7 +119,7 @@ impl Login {
                 (token, Some(path).filter(|path| path.is_file()))
             }
         };
-        let options = Options::load(settings)?.0.into_iter().flat_map(|entry| entry.options);
+        let options = jaas_entry(settings)?.into_iter().flat_map(|entry| entry.options);
         let extension = |(key, value): (String, Secret)| {
             let value = String::from_utf8_lossy(value.expose()).into_owned();
             Some(format!("{}={value}\x01", key.strip_prefix("extension_")?))
@@ -195,28 +193,19 @@ impl Pending<'_> {
     }
 }
 
-impl Options {
-    /// Parses the inline entry, or else the `KafkaClient` section of the JAAS file.
-    fn load(settings: &ClientProperties) -> Result<Self, InvalidSetting> {
-        if let Some(text) = settings.text(JAAS) {
-            let entry = jaas::parse_entry(&text).map_err(|error| settings.invalid(JAAS, error))?;
-            return Ok(Self(Some(entry)));
-        }
-        let Some(path) = settings.jaas_file() else { return Ok(Self(None)) };
-        let invalid = |reason: String| settings.invalid("KAFKA_OPTS", reason);
-        let bytes = highwater_env::read_to_end(Path::new(path), FILE_BYTES_MAX);
-        let bytes = Secret::from(bytes.map_err(|e| invalid(format!("cannot read {path}: {e}")))?);
-        let text = decode_commented_text(bytes.expose());
-        let sections = jaas::parse_file(&text.map_err(|e| invalid(format!("{path}: {e}")))?);
-        let sections = sections.map_err(|error| invalid(format!("{path}: {error}")))?;
-        let section = sections.into_iter().find(|(name, _)| name == "KafkaClient");
-        Ok(Self(section.and_then(|(_, entries)| entries.into_iter().next())))
+/// Parses the inline entry, or else the `KafkaClient` section of the JAAS file.
+fn jaas_entry(settings: &ClientProperties) -> Result<Option<Entry>, InvalidSetting> {
+    if let Some(text) = settings.text(JAAS) {
+        let entry = jaas::parse_entry(&text).map_err(|error| settings.invalid(JAAS, error))?;
+        return Ok(Some(entry));
     }
-}
-
-impl Lookup for Options {
-    fn text(&self, name: &str) -> Option<String> {
-        let (_, value) = self.0.as_ref()?.options.iter().rfind(|(key, _)| key == name)?;
-        Some(String::from_utf8_lossy(value.expose()).into_owned()).filter(|text| !text.is_empty())
-    }
+    let Some(path) = settings.jaas_file() else { return Ok(None) };
+    let invalid = |reason: String| settings.invalid("KAFKA_OPTS", reason);
+    let bytes = highwater_env::read_to_end(Path::new(path), FILE_BYTES_MAX);
+    let bytes = Secret::from(bytes.map_err(|e| invalid(format!("cannot read {path}: {e}")))?);
+    let text = decode_commented_text(bytes.expose());
+    let sections = jaas::parse_file(&text.map_err(|e| invalid(format!("{path}: {e}")))?);
+    let sections = sections.map_err(|error| invalid(format!("{path}: {error}")))?;
+    let section = sections.into_iter().find(|(name, _)| name == "KafkaClient");
+    Ok(section.and_then(|(_, entries)| entries.into_iter().next()))
 }

@@ -22,6 +22,14 @@ pub(super) struct Entry {
     pub(super) options: Vec<(String, Secret)>,
 }
 
+impl Entry {
+    /// Returns `None` for an option that is missing or empty.
+    pub(super) fn option(&self, name: &str) -> Option<String> {
+        let (_, value) = self.options.iter().rfind(|(key, _)| key == name)?;
+        Some(String::from_utf8_lossy(value.expose()).into_owned()).filter(|text| !text.is_empty())
+    }
+}
+
 /// It does not quote the text, which has passwords.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid JAAS syntax in line {line}: expected {expected}")]

@@ -91,9 +91,8 @@ impl SaslListeners {
 
     /// The sources of the keys that sign OAUTHBEARER tokens.
     pub fn key_sources(&self) -> impl Iterator<Item = &Arc<KeySource>> {
-        self.0.iter().flat_map(|listener| &listener.mechanisms).filter_map(|enabled| match &enabled
-            .start
-        {
+        let mechanisms = self.0.iter().flat_map(|listener| &listener.mechanisms);
+        mechanisms.filter_map(|enabled| match &enabled.start {
             Exchange::OAuthBearer(exchange) => exchange.key_source(),
             Exchange::Plain(_) | Exchange::Scram(_) | Exchange::Gssapi(_) => None,
         })

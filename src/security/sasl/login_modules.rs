@@ -120,8 +120,7 @@ pub(super) struct ModuleOptions<'a> {
 
 impl Lookup for ModuleOptions<'_> {
     fn text(&self, name: &str) -> Option<String> {
-        let (_, value) = self.entry?.options.iter().rfind(|(key, _)| key == name)?;
-        Some(String::from_utf8_lossy(value.expose()).into_owned()).filter(|text| !text.is_empty())
+        self.entry?.option(name)
     }
 
     fn key(&self, name: &str) -> String {

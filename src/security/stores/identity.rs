@@ -6,10 +6,9 @@ use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 
-use super::StoreError;
 use super::encryption;
 use super::pss_key::{self, RSASSA_PSS};
-use super::{KeyEncoding, KeyEntry, Passwords};
+use super::{KeyEncoding, KeyEntry, Passwords, StoreError};
 use crate::Secret;
 use crate::der::{self, Malformed, Reader};
 use crate::x509::Certificate;

@@ -13,9 +13,8 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use rustls::pki_types::CertificateDer;
 use subtle::ConstantTimeEq;
 
-use super::StoreError;
 use super::encryption::hash;
-use super::{Contents, KeyEncoding, KeyEntry};
+use super::{Contents, KeyEncoding, KeyEntry, StoreError};
 use crate::Secret;
 
 const PRIVATE_KEY: u32 = 1;

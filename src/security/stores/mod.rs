@@ -3,8 +3,6 @@
 //! The format is recognized by content, since Java opens JKS and PKCS#12 files under either type.
 //! Loading has two steps, so that a caller can notice changed files cheaply: [`StoreSources::read`]
 //! reads the files, and its methods decrypt and parse them. Both block.
-//!
-//! Why a store cannot be used. No message quotes the store, except for an algorithm's identifier.
 
 mod encryption;
 mod identity;
@@ -157,16 +155,12 @@ impl Source {
 
 /// Rejects the types that are not files, or that cannot be recognized by content.
 fn check_type(settings: &impl Lookup, name: &str) -> Result<(), InvalidSetting> {
-    let is_supported = |given: &String| {
-        ["JKS", "PKCS12", "PEM"].iter().any(|known| known.eq_ignore_ascii_case(given))
-    };
-    match settings.text(name).filter(|given| !is_supported(given)) {
-        None => Ok(()),
-        Some(given) => {
-            let given = given.escape_debug();
-            Err(settings.invalid(name, format!("{given} is not supported; use PEM, PKCS12 or JKS")))
-        }
+    let Some(given) = settings.text(name) else { return Ok(()) };
+    if ["JKS", "PKCS12", "PEM"].iter().any(|known| known.eq_ignore_ascii_case(&given)) {
+        return Ok(());
     }
+    let given = given.escape_debug();
+    Err(settings.invalid(name, format!("{given} is not supported; use PEM, PKCS12 or JKS")))
 }
 
 #[derive(Debug, Default)]
@@ -207,6 +201,7 @@ impl Contents {
     }
 }
 
+/// Why a store cannot be used. No message quotes the store, except for an algorithm's identifier.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum StoreError {
     #[error("it is not a PEM, PKCS#12 or JKS store")]

@@ -5,8 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use highwater_config::decode_text_lossy;
 use zeroize::Zeroizing;
 
-use super::StoreError;
-use super::{Contents, KeyEncoding, KeyEntry};
+use super::{Contents, KeyEncoding, KeyEntry, StoreError};
 use crate::Secret;
 use crate::der::Reader;
 

@@ -3,9 +3,8 @@
 use ring::hmac;
 use rustls::pki_types::CertificateDer;
 
-use super::StoreError;
 use super::encryption::{self, Derivation, Purpose};
-use super::{Contents, KeyEncoding, KeyEntry};
+use super::{Contents, KeyEncoding, KeyEntry, StoreError};
 use crate::Secret;
 use crate::der::{self, Malformed, Reader};
 use crate::x509::Certificate;

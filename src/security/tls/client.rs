@@ -4,18 +4,16 @@
 use std::sync::Arc;
 
 use highwater_config::{EtcdSettings, SslMode};
-use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::sign::CertifiedKey;
 use rustls::{
     AlertDescription as Alert, CertificateError, ClientConfig, DigitallySignedStruct, OtherError,
     SignatureScheme,
 };
 use webpki::{EndEntityCert, Error, KeyUsage};
 
-use super::context::{ENGINE_FACTORY, Protocols};
+use super::context::{ENGINE_FACTORY, Identities, Protocols};
 use super::trust::{Presented, Trust, readable, timestamp};
 use crate::client_properties::ClientProperties;
 use crate::settings::NoSettings;
@@ -84,10 +82,6 @@ struct ServerVerifier {
     verifies_host_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
-
-/// The keys of the key store, if there is one. The broker gets the first that it can verify.
-#[derive(Debug)]
-struct Identities(Vec<Arc<CertifiedKey>>);
 
 impl ClientTls {
     /// Reads the stores. Blocks.
@@ -215,12 +209,14 @@ fn verifies_host_name(settings: &ClientProperties) -> Result<bool, InvalidSettin
     }
 }
 
+/// Falls back to the system's authorities; `None` if it has none.
 fn load_trust(store: Option<&Source>) -> Result<Option<Trust>, InvalidSetting> {
-    store.map_or_else(|| Ok(system_trust()), |store| Trust::load(store).map(Some))
-}
-
-fn system_trust() -> Option<Trust> {
-    Some(Trust::of(system_authorities())).filter(|trust| !trust.certificates.is_empty())
+    match store {
+        Some(store) => Trust::load(store).map(Some),
+        None => {
+            Ok(Some(Trust::of(system_authorities())).filter(|trust| !trust.certificates.is_empty()))
+        }
+    }
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -318,15 +314,5 @@ fn distrust(error: &Error, leaf: &Certificate<'_>, now: UnixTime, peer: Peer) ->
             "is not for a server; issue it with the extended key usage serverAuth".into()
         }
         other => format!("is invalid: {other}"),
-    }
-}
-
-impl ResolvesClientCert for Identities {
-    fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.0.iter().find(|identity| identity.key.choose_scheme(schemes).is_some()).cloned()
-    }
-
-    fn has_certs(&self) -> bool {
-        !self.0.is_empty()
     }
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use highwater_env::Clock;
 use highwater_types::Timestamp;
+use rustls::client::ResolvesClientCert;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{ServerConfig, SignatureScheme, SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::client_auth::{ClientAuth, ClientVerifier};
 use super::principal_mapping::PrincipalMapping;
@@ -136,16 +137,9 @@ impl ServerContext {
                     "the subject is no longer {subject}; restart, or set ssl.allow.dn.changes"
                 )));
             }
-            let names = |certificate: Certificate<'_>| -> Vec<Vec<u8>> {
-                certificate
-                    .alternative_names()
-                    .unwrap_or_default()
-                    .into_iter()
-                    .map(Vec::from)
-                    .collect()
-            };
-            let kept: Vec<_> = self.leaves().flat_map(names).collect();
-            if !names(old).iter().all(|name| kept.contains(name))
+            let kept: Vec<_> =
+                self.leaves().flat_map(|new| new.alternative_names().unwrap_or_default()).collect();
+            if !old.alternative_names().unwrap_or_default().iter().all(|name| kept.contains(name))
                 && !allows("ssl.allow.san.changes")
             {
                 return Err(store.invalid(format!(
@@ -186,15 +180,29 @@ fn first_expiry<'a>(all: impl Iterator<Item = &'a CertificateDer<'static>>) -> O
         .min()
 }
 
-/// The keys of a key store. A client gets the first whose signatures it can verify.
+/// The keys of a key store. The peer gets the first whose signatures it can verify.
 #[derive(Debug)]
-struct Identities(Vec<Arc<CertifiedKey>>);
+pub(super) struct Identities(pub(super) Vec<Arc<CertifiedKey>>);
+
+impl Identities {
+    fn usable(&self, schemes: &[SignatureScheme]) -> Option<&Arc<CertifiedKey>> {
+        self.0.iter().find(|identity| identity.key.choose_scheme(schemes).is_some())
+    }
+}
 
 impl ResolvesServerCert for Identities {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let schemes = hello.signature_schemes();
-        let usable = self.0.iter().find(|identity| identity.key.choose_scheme(schemes).is_some());
-        usable.or(self.0.first()).cloned()
+        self.usable(hello.signature_schemes()).or(self.0.first()).cloned()
+    }
+}
+
+impl ResolvesClientCert for Identities {
+    fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.usable(schemes).cloned()
+    }
+
+    fn has_certs(&self) -> bool {
+        !self.0.is_empty()
     }
 }
 

@@ -22,14 +22,14 @@ type Verify = Box<dyn Fn(&[u8], &[u8], &[u8]) -> Option<()> + Send + Sync>;
 
 struct Algorithm {
     public_key_id: AlgorithmIdentifier,
-    signature_id: Vec<u8>,
+    signature_id: AlgorithmIdentifier,
     verify: Verify,
 }
 
 static ALGORITHMS: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
     let ecdsa = |public_key_id, verify| Algorithm {
         public_key_id,
-        signature_id: alg_id::ECDSA_SHA512.to_vec(),
+        signature_id: alg_id::ECDSA_SHA512,
         verify,
     };
     let mut all = vec![
@@ -44,15 +44,9 @@ static ALGORITHMS: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
     all
 });
 
-/// The algorithms, in the form in which `webpki` takes them.
-static LISTED: LazyLock<Vec<Listed>> = LazyLock::new(|| ALGORITHMS.iter().map(Listed).collect());
-
-/// An identifier must borrow static bytes.
-struct Listed(&'static Algorithm);
-
 pub(super) fn further_algorithms<'a>()
 -> impl Iterator<Item = &'a dyn SignatureVerificationAlgorithm> {
-    LISTED.iter().map(|algorithm| algorithm as _)
+    ALGORITHMS.iter().map(|algorithm| algorithm as _)
 }
 
 fn verify_p256(public_key: &[u8], message: &[u8], signature: &[u8]) -> Option<()> {
@@ -78,9 +72,11 @@ fn pss_with_longest_salt<D: Digest + FixedOutputReset>(
         let key = pss::VerifyingKey::<D>::new_with_salt_len(key, salt_bytes.into());
         key.verify(message, &pss::Signature::try_from(signature).ok()?).ok()
     };
+    let id = with_salt(&usual_id, salt_bytes).expect("the identifier is a constant");
     Algorithm {
         public_key_id: alg_id::RSA_ENCRYPTION,
-        signature_id: with_salt(&usual_id, salt_bytes).expect("the identifier is a constant"),
+        // An identifier must borrow static bytes. It is built once, for `ALGORITHMS`.
+        signature_id: AlgorithmIdentifier::from_slice(id.leak()),
         verify: Box::new(verify),
     }
 }
@@ -107,26 +103,26 @@ fn rsa_public_key(encoded: &[u8]) -> Option<PublicKey> {
     PublicKey::new(integer()?, integer()?).ok()
 }
 
-impl SignatureVerificationAlgorithm for Listed {
+impl SignatureVerificationAlgorithm for Algorithm {
     fn verify_signature(
         &self,
         public_key: &[u8],
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        (self.0.verify)(public_key, message, signature).ok_or(InvalidSignature)
+        (self.verify)(public_key, message, signature).ok_or(InvalidSignature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.0.public_key_id
+        self.public_key_id
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        AlgorithmIdentifier::from_slice(&self.0.signature_id)
+        self.signature_id
     }
 }
 
-impl std::fmt::Debug for Listed {
+impl std::fmt::Debug for Algorithm {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.signature_alg_id().fmt(f)
     }

@@ -64,7 +64,8 @@ impl Trust {
         let Presented { leaf, intermediates, usage, now } = *presented;
         let original = Certificate::parse(leaf).map_err(|Malformed| Error::BadDer)?;
         if self.contains(leaf) {
-            return check_validity(&original, now);
+            let is_valid = original.validity_problem(timestamp(now)).is_none();
+            return if is_valid { Ok(()) } else { Err(Error::InvalidCertValidity) };
         }
         let chain: Vec<_> = std::iter::once(leaf).chain(intermediates).collect();
         let converted: Vec<_> = chain.iter().map(|member| readable(member).into_owned()).collect();
@@ -87,10 +88,6 @@ pub(super) fn readable<'a>(certificate: &'a CertificateDer<'a>) -> Cow<'a, Certi
 
 pub(super) fn timestamp(time: UnixTime) -> Timestamp {
     Timestamp::new(i64::try_from(time.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000))
-}
-
-fn check_validity(certificate: &Certificate<'_>, now: UnixTime) -> Result<(), Error> {
-    certificate.validity_problem(timestamp(now)).map_or(Ok(()), |_| Err(Error::InvalidCertValidity))
 }
 
 /// The signed part of a certificate, before and after [`readable`].

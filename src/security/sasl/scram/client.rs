@@ -5,12 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use highwater_env::Random;
 
 use super::credential::{
-    ITERATIONS_MIN, InvalidCredential, ScramMechanism, ScramUser, random_text,
+    ITERATIONS_MAX, ITERATIONS_MIN, InvalidCredential, ScramMechanism, ScramUser, random_text, xor,
 };
 use crate::Secret;
-
-/// Kafka's limit on credentials. It also bounds the work that a server can demand.
-const ITERATIONS_MAX: i32 = 16_384;
 
 /// The GS2 header `n,,` in Base64.
 const CHANNEL_BINDING: &str = "biws";
@@ -110,8 +107,7 @@ impl ScramLogin {
         let sign = |key: &Secret| mechanism.hmac(key.expose(), signed.as_bytes());
         let client_key = mechanism.hmac(salted.expose(), b"Client Key");
         let signature = sign(&mechanism.hash(client_key.expose()));
-        let pairs = client_key.expose().iter().zip(signature.expose());
-        let proof = STANDARD.encode(pairs.map(|(a, b)| a ^ b).collect::<Vec<u8>>());
+        let proof = STANDARD.encode(xor(client_key.expose(), &signature));
         let expected = ServerSignature(sign(&mechanism.hmac(salted.expose(), b"Server Key")));
         Ok((format!("{without_proof},p={proof}"), expected))
     }

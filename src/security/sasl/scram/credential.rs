@@ -10,7 +10,8 @@ use crate::sasl::delegation::DelegationToken;
 
 /// Kafka's default, and its lower limit.
 pub(super) const ITERATIONS_MIN: i32 = 4096;
-const ITERATIONS_MAX: i32 = 16_384;
+/// Kafka's upper limit. It also bounds the work that a server can demand of a client.
+pub(super) const ITERATIONS_MAX: i32 = 16_384;
 
 /// The limit on a new name or salt, which keeps the messages of a login within their own limit.
 const FIELD_BYTES_MAX: usize = 1024;
@@ -157,6 +158,11 @@ impl ScramUser {
         }
         ScramMechanism::from_number(mechanism)
     }
+}
+
+/// The proof from the client's key and signature, or the key from the proof and the signature.
+pub(super) fn xor(bytes: &[u8], signature: &Secret) -> Vec<u8> {
+    bytes.iter().zip(signature.expose()).map(|(a, b)| a ^ b).collect()
 }
 
 /// Formats 130 random bits as a number in base 36, which is the form of Kafka's salts and nonces

@@ -10,11 +10,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::credential::{
-    Credentials, ITERATIONS_MIN, ScramCredential, ScramMechanism, printable, random_text,
+    Credentials, ITERATIONS_MIN, ScramCredential, ScramMechanism, printable, random_text, xor,
 };
 use super::messages::{ClientFinal, ClientFirst};
-use crate::sasl::step::StoredCredential;
-use crate::sasl::step::{Context, Rejection, RejectionCause, Step};
+use crate::sasl::step::{Context, Rejection, RejectionCause, Step, StoredCredential};
 use crate::{Principal, Secret};
 
 #[derive(Clone, Debug)]
@@ -89,9 +88,10 @@ impl ScramExchange {
         }
         self.token_credential =
             first.is_token.then(|| self.derive_token_credential(&first.user, context));
-        let of_user = || self.credential(&first.user, context).0;
-        let ScramCredential { salt, iterations, .. } =
-            self.token_credential.clone().unwrap_or_else(of_user);
+        let ScramCredential { salt, iterations, .. } = self
+            .token_credential
+            .clone()
+            .unwrap_or_else(|| self.credential(&first.user, context).0);
         let nonce = format!("{}{server_nonce}", first.nonce);
         let response = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         self.challenge = Some(Challenge {
@@ -141,8 +141,7 @@ impl ScramExchange {
         let signed = format!("{},{}", challenge.transcript, last.without_proof);
         let sign = |key: &Secret| self.mechanism.hmac(key.expose(), signed.as_bytes());
         let signature = sign(&credential.stored_key);
-        let pairs = last.proof.iter().zip(signature.expose());
-        let client_key = Secret::from(pairs.map(|(a, b)| a ^ b).collect::<Vec<u8>>());
+        let client_key = Secret::from(xor(&last.proof, &signature));
         let is_proven = self.mechanism.hash(client_key.expose()) == credential.stored_key;
         if !is_proven || last.proof.len() != signature.expose().len() {
             return Err(RejectionCause::WrongPassword);
