@@ -10,8 +10,7 @@ use std::sync::Arc;
 use highwater_types::Uuid;
 use smallvec::SmallVec;
 
-use super::filter::AclFilter;
-use super::model::{Acl, Resource, ResourcePattern, ResourceType};
+use super::model::{Acl, AclFilter, Resource, ResourcePattern, ResourceType};
 use super::prefix_tree::PrefixTree;
 
 /// How much of a principal or a name is part of a key. Every topic name fits.

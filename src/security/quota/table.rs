@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-use super::Quota;
 use super::entity::{Entity, EntityType, Name};
-use super::key::QuotaKey;
+use super::{Quota, QuotaKey};
 
 /// An index of the quotas that can be enforced. Lookups do not allocate.
 #[derive(Debug, Default)]

@@ -8,10 +8,9 @@ use highwater_config::{BrokerSettings, Layers, SecurityProtocol};
 use highwater_observe::{Counter, info, warn};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::exchange::Exchange;
+use super::exchange::{Exchange, Mechanism};
 use super::gssapi;
 use super::login_modules::{LoginModules, OAUTH_MODULE, no_plain_users};
-use super::mechanism::Mechanism;
 use super::oauth::{self, KeySource};
 use super::scram::ScramExchange;
 use super::step::Rejection;

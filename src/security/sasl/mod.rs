@@ -11,7 +11,6 @@ mod gssapi;
 mod jaas;
 mod listeners;
 mod login_modules;
-mod mechanism;
 mod oauth;
 mod plain;
 pub mod scram;
@@ -19,8 +18,7 @@ mod step;
 
 pub use self::client::Login;
 pub use self::delegation::{DelegationToken, HmacDigest, TokenKey};
-pub use self::exchange::Exchange;
+pub use self::exchange::{Exchange, Mechanism};
 pub use self::listeners::{SaslListener, SaslListeners};
 pub use self::login_modules::has_server_section;
-pub use self::mechanism::Mechanism;
 pub use self::step::{Context, INVALID_TOKEN, Rejection, RejectionCause, Step, StoredCredential};

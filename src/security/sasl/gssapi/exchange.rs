@@ -9,10 +9,10 @@
 //! As in Kafka, no security layer is offered, and the authorization id behind the choice is
 //! ignored: the principal is always the one in the ticket.
 
+use std::fmt::Debug;
 use std::mem;
 use std::sync::Arc;
 
-use super::acceptor::{Accepted, Acceptor, SecurityContext};
 use super::names::NameRules;
 use crate::Principal;
 use crate::sasl::step::RejectionCause::{Kerberos, Malformed};
@@ -117,4 +117,41 @@ impl GssapiExchange {
             valid_for: None,
         })
     }
+}
+
+/// The broker's keys in a GSS-API library (RFC 2743). Errors are the library's text.
+pub(super) trait Acceptor: Debug + Send + Sync {
+    /// The realm for the rule `DEFAULT`, from `krb5.conf`.
+    fn default_realm(&self) -> Option<String>;
+
+    fn new_context(&self) -> Box<dyn SecurityContext>;
+}
+
+/// The security context of one login.
+pub(super) trait SecurityContext: Debug + Send + Sync {
+    /// `GSS_Accept_sec_context`. Blocks: it reads the keytab and writes the replay cache.
+    fn accept(&mut self, token: &[u8]) -> Result<Accepted, String>;
+
+    /// `GSS_Wrap`, with integrity only.
+    fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String>;
+
+    /// `GSS_Unwrap`.
+    fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, String>;
+}
+
+#[derive(Debug)]
+pub(super) struct Accepted {
+    /// Empty if there is nothing to send.
+    pub(super) token: Vec<u8>,
+    /// The client's Kerberos principal, once the context is established.
+    pub(super) client: Option<String>,
+}
+
+/// The keys of the keytab that the broker accepts tickets for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ServiceName {
+    /// Those of one principal, such as `kafka/broker1.example.com@EXAMPLE.COM`.
+    Principal(String),
+    /// Those of a service, such as `kafka`, on any host.
+    Service(String),
 }

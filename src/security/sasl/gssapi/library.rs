@@ -12,7 +12,7 @@ use libgssapi::name::Name;
 use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_KRB5_PRINCIPAL, OidSet};
 use parking_lot::Mutex;
 
-use super::acceptor::{Accepted, Acceptor, SecurityContext, ServiceName};
+use super::exchange::{Accepted, Acceptor, SecurityContext, ServiceName};
 
 unsafe extern "C" {
     /// Sets the keytab of the credentials that the process acquires from now on. `libgssapi` has no

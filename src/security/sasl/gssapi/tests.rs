@@ -2,10 +2,9 @@ use std::collections::HashMap;
 
 use proptest::prelude::*;
 
-use super::acceptor::{Accepted, Acceptor, SecurityContext, ServiceName};
-use super::exchange::GssapiExchange;
+use super::exchange::{Accepted, Acceptor, GssapiExchange, SecurityContext, ServiceName};
+use super::identity;
 use super::names::{NameRules, Unmapped};
-use super::settings::identity;
 use crate::Principal;
 use crate::sasl::step::{Rejection, Step};
 

@@ -9,8 +9,7 @@ use std::time::Duration;
 use highwater_types::Timestamp;
 use serde_json::Value;
 
-use super::jwks::decode_base64;
-use super::key_source::KeySource;
+use super::key_source::{KeySource, decode_base64};
 
 /// These limit the JSON that is parsed before and after signature verification.
 const HEADER_BYTES_MAX: usize = 16 * 1024;

@@ -1,4 +1,4 @@
-//! The current keys of an issuer, and their refresh.
+//! The current keys of an issuer, their refresh, and the signatures that they verify.
 //!
 //! Logins only read the last good set. One task replaces it: at an interval, and sooner after a
 //! token with an unknown key id. Strangers can send those, so there is a pause between fetches.
@@ -8,12 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use highwater_config::read_text_file;
 use highwater_env::{self as env, Backoff, Clock};
 use highwater_observe::{info, warn};
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::jwks::{KeySet, Unverified};
 use super::jwt::Reason;
 use crate::http_client::Endpoint;
 
@@ -129,4 +132,117 @@ fn read_file(path: &Path) -> Result<KeySet, String> {
     let text = read_text_file(path, KEY_SET_BYTES_MAX as u64).map_err(|error| error.to_string());
     let keys = text.and_then(|text| Ok(KeySet::parse(text.as_bytes())?));
     keys.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// A token without a key id is tried with at most this many keys.
+const ATTEMPTS_MAX: usize = 4;
+
+/// A JSON Web Key Set (RFC 7517), with the algorithms of RFC 7518 and RFC 8037.
+///
+/// The type of a key decides which algorithms are possible, so a token cannot have a public key
+/// used as the secret of an HMAC.
+#[derive(Debug, Default)]
+pub(super) struct KeySet(Vec<Key>);
+
+#[derive(Debug)]
+struct Key {
+    id: Option<String>,
+    /// The only algorithm that the issuer uses this key with.
+    algorithm: Option<String>,
+    material: Material,
+}
+
+#[derive(Debug)]
+enum Material {
+    Rsa(RsaPublicKeyComponents<Vec<u8>>),
+    /// A key on an elliptic curve, with the name of the curve's algorithm.
+    Curve(&'static str, UnparsedPublicKey<Vec<u8>>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Unverified {
+    UnknownKey,
+    Signature,
+}
+
+impl KeySet {
+    /// Skips the keys that are not for signatures or not supported. At least one must remain.
+    pub(super) fn parse(json: &[u8]) -> Result<Self, &'static str> {
+        let set: Value = serde_json::from_slice(json).map_err(|_| "it is not JSON")?;
+        let keys = set["keys"].as_array().ok_or("it has no list of keys")?;
+        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
+        if keys.is_empty() {
+            return Err("it has no RSA, P-256, P-384 or Ed25519 signing key");
+        }
+        Ok(Self(keys))
+    }
+
+    pub(super) fn verify(
+        &self,
+        id: Option<&str>,
+        algorithm: &str,
+        signed: &[u8],
+        signature: &[u8],
+    ) -> Result<(), Unverified> {
+        let keys = self.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id);
+        let mut keys = keys.take(ATTEMPTS_MAX).peekable();
+        keys.peek().ok_or(Unverified::UnknownKey)?;
+        keys.any(|key| key.verifies(algorithm, signed, signature))
+            .then_some(())
+            .ok_or(Unverified::Signature)
+    }
+}
+
+impl Key {
+    fn parse(key: &Value) -> Option<Self> {
+        if key["use"].as_str().is_some_and(|usage| usage != "sig") {
+            return None;
+        }
+        let bytes = |name: &str| decode_base64(key[name].as_str()?);
+        // Some issuers write the sign byte of Java's `BigInteger`.
+        let number = |name| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
+        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+        let curve = |name, algorithm: &'static dyn VerificationAlgorithm, public| {
+            Material::Curve(name, UnparsedPublicKey::new(algorithm, public))
+        };
+        let material = match (key["kty"].as_str()?, key["crv"].as_str()) {
+            ("RSA", _) => {
+                Material::Rsa(RsaPublicKeyComponents { n: number("n")?, e: number("e")? })
+            }
+            ("EC", Some("P-256")) => curve("ES256", &signature::ECDSA_P256_SHA256_FIXED, point()?),
+            ("EC", Some("P-384")) => curve("ES384", &signature::ECDSA_P384_SHA384_FIXED, point()?),
+            ("OKP", Some("Ed25519")) => curve("EdDSA", &signature::ED25519, bytes("x")?),
+            _ => return None,
+        };
+        let text = |name: &str| key[name].as_str().map(str::to_owned);
+        Some(Self { id: text("kid"), algorithm: text("alg"), material })
+    }
+
+    fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
+        if self.algorithm.as_ref().is_some_and(|own| own != algorithm) {
+            return false;
+        }
+        match &self.material {
+            Material::Curve(own, key) => *own == algorithm && key.verify(signed, signature).is_ok(),
+            Material::Rsa(key) => rsa_parameters(algorithm)
+                .is_some_and(|parameters| key.verify(parameters, signed, signature).is_ok()),
+        }
+    }
+}
+
+fn rsa_parameters(algorithm: &str) -> Option<&'static signature::RsaParameters> {
+    Some(match algorithm {
+        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
+
+/// Padding is not allowed by the standard, but some issuers write it.
+pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }

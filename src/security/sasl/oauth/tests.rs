@@ -4,8 +4,8 @@ use highwater_types::Timestamp;
 use proptest::prelude::*;
 
 use super::exchange::OAuthExchange;
-use super::jwks::{KeySet, Unverified, decode_base64};
 use super::jwt::Validator;
+use super::key_source::{KeySet, Unverified, decode_base64};
 use crate::Principal;
 use crate::sasl::step::Step;
 

@@ -4,7 +4,6 @@
 
 mod client;
 mod credential;
-mod messages;
 pub mod password;
 mod server;
 mod user_spec;
