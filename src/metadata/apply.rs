@@ -482,6 +482,12 @@ impl ConfigResource {
             Self::Other { resource_type, name } => (*resource_type, name.clone()),
         }
     }
+
+    /// The record that sets a config of this resource or, without a value, deletes it.
+    pub(crate) fn config_record(&self, name: String, value: Option<String>) -> MetadataRecord {
+        let (resource_type, resource_name) = self.to_type_and_name();
+        MetadataRecord::Config(ConfigRecord { resource_type, resource_name, name, value })
+    }
 }
 
 pub(super) fn removes_credential(record: &MetadataRecord) -> bool {
@@ -500,11 +506,7 @@ pub struct Replay {
 
 impl Replay {
     pub fn new(image: Image) -> Self {
-        Self {
-            builder: ImageBuilder::new(image),
-            open_transaction: None,
-            removed_credential: false,
-        }
+        Self::with_spares(image, Spares::default())
     }
 
     pub(super) fn with_spares(image: Image, spares: Spares) -> Self {

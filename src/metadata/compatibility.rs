@@ -5,6 +5,7 @@
 //! anything, and `highwater check` prints the reasons.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_config::is_tiered;
 use highwater_types::{BrokerId, DirectoryId};
@@ -127,14 +128,17 @@ fn tiered_by_kafka(image: &Image, node_identity: &NodeIdentity, has_store: bool)
 impl Image {
     /// The topics with `remote.storage.enable=true`.
     pub fn tiered_topics(&self) -> impl Iterator<Item = &Topic> {
-        topics(self)
+        self.topics
+            .values()
+            .map(Arc::as_ref)
             .filter(|topic| is_tiered(&self.overrides(&ConfigResource::Topic(topic.name.clone()))))
     }
 }
 
 /// Finds partitions that have replicas only on other brokers.
 fn foreign_partitions(image: &Image, node_identity: &NodeIdentity) -> Option<String> {
-    let foreign: BTreeSet<String> = partitions(image)
+    let foreign: BTreeSet<String> = image
+        .sorted_partitions()
         .filter(|(_, _, state)| !state.replicas.contains(&node_identity.node_id))
         .map(|(topic, index, _)| format!("{}-{index}", topic.name))
         .collect();
@@ -157,7 +161,8 @@ fn missing_directories(image: &Image, node_identity: &NodeIdentity) -> Option<St
     }
     let missing = |id: &&DirectoryId| !node_identity.log_directories.contains(&Some(**id));
     let ids: Vec<DirectoryId> = registered.iter().filter(missing).copied().collect();
-    let affected: BTreeSet<String> = partitions(image)
+    let affected: BTreeSet<String> = image
+        .sorted_partitions()
         .filter(|(_, _, state)| is_stored_in(state, node_identity.node_id, &ids))
         .map(|(topic, index, _)| format!("{}-{index}", topic.name))
         .collect();
@@ -174,16 +179,6 @@ fn is_stored_in(state: &PartitionState, node: BrokerId, ids: &[DirectoryId]) -> 
     let replica = state.replicas.iter().position(|id| *id == node);
     let directory = replica.and_then(|replica| state.directories.get(replica));
     directory.is_some_and(|directory| ids.contains(directory))
-}
-
-fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
-    image.topics.values().map(AsRef::as_ref)
-}
-
-fn partitions(image: &Image) -> impl Iterator<Item = (&Topic, usize, &PartitionState)> {
-    topics(image).flat_map(|topic| {
-        topic.partitions.iter().enumerate().map(move |(index, state)| (topic, index, state))
-    })
 }
 
 fn join<T: ToString>(items: &[T]) -> String {

@@ -78,6 +78,12 @@ impl Topic {
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionState> {
         usize::try_from(index.get()).ok().and_then(|i| self.partitions.get(i))
     }
+
+    pub(crate) fn indexed_partitions(
+        &self,
+    ) -> impl Iterator<Item = (PartitionIndex, &PartitionState)> {
+        (0..).map(PartitionIndex::new).zip(&self.partitions)
+    }
 }
 
 /// The state of the metadata log's quorum.
@@ -124,6 +130,22 @@ impl Image {
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics_by_id.get(&id)
+    }
+
+    /// In name order, so that the same image always produces the same records.
+    pub(crate) fn sorted_topics(&self) -> Vec<&Topic> {
+        let mut topics: Vec<&Topic> = self.topics.values().map(AsRef::as_ref).collect();
+        topics.sort_unstable_by_key(|topic| &topic.name);
+        topics
+    }
+
+    /// All partitions, in the order of [`Self::sorted_topics`].
+    pub(crate) fn sorted_partitions(
+        &self,
+    ) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
+        self.sorted_topics().into_iter().flat_map(|topic| {
+            topic.indexed_partitions().map(move |(index, state)| (topic, index, state))
+        })
     }
 
     /// Overrides of a resource; empty if none are set.

@@ -93,7 +93,8 @@ impl Node {
     /// Returns the records that elect this node leader of every eligible partition in a new epoch,
     /// and unfence it.
     pub fn acquire_leadership(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
-        let mut records: Vec<_> = partitions(image)
+        let mut records: Vec<_> = image
+            .sorted_partitions()
             .filter_map(|(topic, index, state)| self.elect(image, topic, index, state))
             .map(MetadataRecord::PartitionChange)
             .collect();
@@ -106,7 +107,7 @@ impl Node {
         let mut records =
             vec![self.registration_change(epoch, |change| change.in_controlled_shutdown = true)];
         let elr = image.features.get(ELR_FEATURE).is_some_and(|&level| level >= 1);
-        let led = partitions(image).filter(|(_, _, state)| state.leader == self.id);
+        let led = image.sorted_partitions().filter(|(_, _, state)| state.leader == self.id);
         records.extend(led.map(|(topic, partition, _)| {
             let mut change = PartitionChange {
                 partition,
@@ -231,16 +232,4 @@ fn supported_features(image: &Image) -> Vec<SupportedFeature> {
         SupportedFeature { name: name.clone(), min, max: *level }
     };
     image.features.iter().map(feature).collect()
-}
-
-/// Iterates in topic name order, so that the same image always produces the same records.
-pub(super) fn partitions(
-    image: &Image,
-) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
-    let mut topics: Vec<&Topic> = image.topics.values().map(AsRef::as_ref).collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
-    topics.into_iter().flat_map(|topic| {
-        let indexed = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-        indexed.map(move |(index, state)| (topic, index, state))
-    })
 }

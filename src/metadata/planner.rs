@@ -17,8 +17,8 @@ use super::change::{
 use super::leaders::{LiveBrokers, NO_LEADER};
 use super::placement::{DirectoryPlacer, LogDirectories, UNASSIGNED};
 use super::records::{
-    ConfigRecord, MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds,
-    TopicRecord, directories_supported,
+    MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds, TopicRecord,
+    directories_supported,
 };
 
 /// This node's identity in new records.
@@ -82,16 +82,10 @@ impl Planner {
             return Err(MetadataError::TopicExists(other));
         }
         let topic_id = id.unwrap_or_else(|| self.random.uuid());
-        let name = topic.name.to_string();
-        self.emit(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
-        let (resource_type, resource_name) = ConfigResource::Topic(topic.name).to_type_and_name();
+        self.emit(MetadataRecord::Topic(TopicRecord { name: topic.name.to_string(), topic_id }));
+        let resource = ConfigResource::Topic(topic.name);
         for (key, value) in topic.configs {
-            self.emit(MetadataRecord::Config(ConfigRecord {
-                resource_type,
-                resource_name: resource_name.clone(),
-                name: key,
-                value: Some(value),
-            }));
+            self.emit(resource.config_record(key, Some(value)));
         }
         self.add_partitions(topic_id, 0, topic.partitions);
         Ok(topic_id)
@@ -132,13 +126,7 @@ impl Planner {
             return Err(MetadataError::UnknownTopic);
         }
         for change in changes {
-            let (resource_type, resource_name) = change.resource.to_type_and_name();
-            self.emit(MetadataRecord::Config(ConfigRecord {
-                resource_type,
-                resource_name,
-                name: change.key,
-                value: change.value,
-            }));
+            self.emit(change.resource.config_record(change.key, change.value));
         }
         Ok(())
     }
@@ -146,7 +134,7 @@ impl Planner {
     /// Records the log directories of this node's replicas, skipping unknown and unchanged
     /// partitions.
     pub fn assign_directories(&mut self, assignments: &[DirectoryAssignment]) {
-        if !directories_supported(self.builder.image_without_topic_changes().metadata_version()) {
+        if !directories_supported(self.metadata_version()) {
             return;
         }
         for assignment in assignments {

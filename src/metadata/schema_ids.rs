@@ -7,7 +7,7 @@ use highwater_config::schema_registry::{ID_GAP, new_id_gap};
 use highwater_env::Random;
 
 use crate::image::{ConfigResource, Image};
-use crate::records::{ConfigRecord, MetadataRecord};
+use crate::records::MetadataRecord;
 
 /// For an image that becomes a snapshot.
 pub fn set_gap(image: &mut Image, random: &dyn Random) {
@@ -17,8 +17,5 @@ pub fn set_gap(image: &mut Image, random: &dyn Random) {
 
 /// The record that does the same in a log.
 pub(crate) fn gap_record(random: &dyn Random) -> MetadataRecord {
-    let (resource_type, resource_name) = ConfigResource::ClusterDefault.to_type_and_name();
-    let name = ID_GAP.to_owned();
-    let value = Some(new_id_gap(random));
-    MetadataRecord::Config(ConfigRecord { resource_type, resource_name, name, value })
+    ConfigResource::ClusterDefault.config_record(ID_GAP.to_owned(), Some(new_id_gap(random)))
 }

@@ -11,11 +11,11 @@ use super::apply::ImageBuilder;
 use super::cluster_version;
 use super::image::{Image, PartitionState, Topic};
 use super::leaders::NO_LEADER;
-use super::lifecycle::{self, Node, partitions};
+use super::lifecycle::{self, Node};
 use super::rebalance::{give_share, spread_shards};
 use super::records::{
     BrokerRegistrationChange, FencedChange, MetadataRecord, PartitionChange, RegisterBroker,
-    directories_supported,
+    UnregisterBroker, directories_supported,
 };
 
 #[cfg(test)]
@@ -28,13 +28,9 @@ pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
     for broker in
         image.brokers.values().filter(|broker| !broker.fenced && closed.contains(&broker.wal()))
     {
-        let broker_id = broker.broker_id;
-        records.push(MetadataRecord::Fence(FencedChange {
-            broker_id,
-            broker_epoch: broker.broker_epoch,
-            fenced: true,
-        }));
-        let led = partitions(image).filter(|(_, _, state)| state.leader == broker_id);
+        records.push(fence_record(broker));
+        let led =
+            image.sorted_partitions().filter(|(_, _, state)| state.leader == broker.broker_id);
         records.extend(led.map(|partition| change(partition, NO_LEADER, broker.wal().into())));
     }
     records
@@ -109,15 +105,9 @@ pub fn with_cluster_version(image: Image) -> Image {
 /// logs.
 pub fn into_cluster(image: &Image, source_wal: WalId) -> Result<Image, String> {
     check_level(image)?;
-    let fenced = image.brokers.values().map(|broker| {
-        MetadataRecord::Fence(FencedChange {
-            broker_id: broker.broker_id,
-            broker_epoch: broker.broker_epoch,
-            fenced: true,
-        })
-    });
+    let fenced = image.brokers.values().map(|broker| fence_record(broker));
     let released =
-        partitions(image).map(|partition| change(partition, NO_LEADER, source_wal.into()));
+        image.sorted_partitions().map(|partition| change(partition, NO_LEADER, source_wal.into()));
     let records: Vec<_> = fenced.chain(released).collect();
     Ok(Image { quorum: Default::default(), ..applied(image, &records) })
 }
@@ -132,8 +122,6 @@ pub fn check_level(image: &Image) -> Result<(), String> {
 /// The reverse of [`into_cluster`]: the broker with the lowest id has all replicas, and its
 /// directory is the only voter. Returns that id too.
 pub fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Image) {
-    use super::records::{ControlRecord, UnregisterBroker};
-
     let id = image.brokers.keys().next().copied().unwrap_or(BrokerId::new(1));
     let node = Node {
         id,
@@ -148,7 +136,7 @@ pub fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Ima
             broker_epoch: broker.broker_epoch,
         })
     });
-    let moved = partitions(image).map(|(topic, partition, _)| {
+    let moved = image.sorted_partitions().map(|(topic, partition, _)| {
         MetadataRecord::PartitionChange(PartitionChange {
             partition,
             topic_id: topic.id,
@@ -165,8 +153,7 @@ pub fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Ima
     let image = applied(image, &records);
     let end = image.end_offset;
     let mut builder = ImageBuilder::new(image);
-    let quorum: Vec<ControlRecord> =
-        node.new_quorum(&Default::default(), lifecycle::FormattedBy::Highwater);
+    let quorum = node.new_quorum(&Default::default(), lifecycle::FormattedBy::Highwater);
     quorum.into_iter().for_each(|record| builder.apply_control(record));
     (id, builder.finish(end).expect("no topic has changed"))
 }
@@ -200,6 +187,11 @@ fn change(
         directories: Some(vec![source_wal; state.replicas.len()]),
         ..PartitionChange::default()
     })
+}
+
+fn fence_record(broker: &RegisterBroker) -> MetadataRecord {
+    let RegisterBroker { broker_id, broker_epoch, .. } = *broker;
+    MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: true })
 }
 
 fn applied(image: &Image, records: &[MetadataRecord]) -> Image {

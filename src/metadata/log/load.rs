@@ -413,7 +413,7 @@ impl LogReader {
             last_epoch: self.last_epoch.max(self.quorum_epoch),
             epochs: self.epochs,
             snapshot: self.snapshot,
-            active: self.active.filter(|_| self.next_offset == end),
+            active: if self.next_offset == end { self.active } else { None },
             transaction_open,
             bytes_since_snapshot: self.bytes_since_snapshot,
             misleads_kafka,

@@ -11,9 +11,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_env::{Env, FileSystem, OpenMode, SEGMENT_FILE_BYTES_MAX};
 use highwater_records::scan::{StoredBatch, scan};
-use highwater_types::{
-    BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId,
-};
+use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::BatchWriter;
 use super::batches;
@@ -109,6 +107,12 @@ pub fn skip_ids(env: &Env, directory: &Path, cluster_id: &str) -> Result<(), Rew
     append(files, directory, loaded, epoch, records, at).map_err(io_error(directory))
 }
 
+/// A missing file counts as empty.
+fn read_whole(files: &dyn FileSystem, path: &Path) -> Result<Vec<u8>, RewindError> {
+    let bytes = files.read_up_to(path, SEGMENT_FILE_BYTES_MAX).map_err(io_error(path))?;
+    Ok(bytes.unwrap_or_default())
+}
+
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
     move |source| RewindError::Io { path: path.to_owned(), source }
 }
@@ -127,11 +131,7 @@ impl LogFiles {
             match FileKind::parse(&entry.name) {
                 FileKind::Segment(base) => found.segments.push(base),
                 FileKind::Snapshot(id) => {
-                    let path = directory.join(&entry.name);
-                    let bytes = files
-                        .read_up_to(&path, SEGMENT_FILE_BYTES_MAX)
-                        .map_err(io_error(&path))?
-                        .unwrap_or_default();
+                    let bytes = read_whole(files, &directory.join(&entry.name))?;
                     found.snapshots.push((id, last_timestamp(&bytes)));
                 }
                 FileKind::SegmentSidecar(_) | FileKind::Leftover | FileKind::Other => {}
@@ -149,11 +149,7 @@ impl LogFiles {
         directory: &Path,
     ) -> Result<Timestamp, RewindError> {
         for base in self.segments.iter().rev() {
-            let path = directory.join(segment(*base));
-            let bytes = files
-                .read_up_to(&path, SEGMENT_FILE_BYTES_MAX)
-                .map_err(io_error(&path))?
-                .unwrap_or_default();
+            let bytes = read_whole(files, &directory.join(segment(*base)))?;
             let intact = scan(&bytes).take_while(|(_, batch)| batch.verify().is_ok());
             let last = intact.map(|(_, batch)| batch.max_timestamp()).last();
             if let Some(time) = last {
@@ -177,7 +173,7 @@ impl LogFiles {
         if (begins_at_zero && truncation_offset > Offset::ZERO) || snapshots.clone().any(is_base) {
             return Ok(());
         }
-        let first = point.first_timestamp.filter(|_| begins_at_zero);
+        let first = if begins_at_zero { point.first_timestamp } else { None };
         let from = first.or_else(|| snapshots.next().map(|(_, time)| *time));
         Err(RewindError::TooEarly { from: from.unwrap_or(Timestamp::NONE) })
     }
@@ -292,25 +288,20 @@ fn preserved_records(image: &Image, latest: &Image) -> Vec<MetadataRecord> {
     if image.next_producer_id < latest.next_producer_id {
         records.push(allocated_below(latest.next_producer_id));
     }
-    let mut topics: Vec<_> = image.topics.values().collect();
-    // A restore is deterministic.
-    topics.sort_unstable_by_key(|topic| &topic.name);
-    for topic in topics {
+    for (topic, index, state) in image.sorted_partitions() {
         let later_topic = latest.topic_by_id(topic.id);
-        for (state, index) in topic.partitions.iter().zip((0..).map(PartitionIndex::new)) {
-            let later = later_topic.and_then(|topic| topic.partition(index)).unwrap_or(state);
-            let directories = match later_topic {
-                Some(_) if later.replicas == state.replicas => later.directories.clone(),
-                Some(_) | None => surviving_directories(state, latest),
-            };
-            if state.leader_epoch < later.leader_epoch || state.directories != directories {
-                records.push(MetadataRecord::Partition(PartitionRecord {
-                    leader_epoch: later.leader_epoch,
-                    partition_epoch: later.partition_epoch,
-                    directories,
-                    ..state.to_record(topic.id, index)
-                }));
-            }
+        let later = later_topic.and_then(|topic| topic.partition(index)).unwrap_or(state);
+        let directories = match later_topic {
+            Some(_) if later.replicas == state.replicas => later.directories.clone(),
+            Some(_) | None => surviving_directories(state, latest),
+        };
+        if state.leader_epoch < later.leader_epoch || state.directories != directories {
+            records.push(MetadataRecord::Partition(PartitionRecord {
+                leader_epoch: later.leader_epoch,
+                partition_epoch: later.partition_epoch,
+                directories,
+                ..state.to_record(topic.id, index)
+            }));
         }
     }
     records
@@ -321,7 +312,7 @@ fn surviving_directories(state: &PartitionState, latest: &Image) -> Vec<Director
     let surviving = |(replica, id): (&BrokerId, &DirectoryId)| {
         let registered = latest.broker(*replica).map_or(&[][..], |broker| &broker.log_dirs);
         let is_gone = state.directory_of(*replica).is_some() && !registered.contains(id);
-        *registered.first().filter(|_| is_gone).unwrap_or(id)
+        if is_gone { *registered.first().unwrap_or(id) } else { *id }
     };
     state.replicas.iter().zip(&state.directories).map(surviving).collect()
 }

@@ -4,8 +4,6 @@
 //! with the header (and the version and voters of a dynamic quorum), data batches, and a control
 //! batch with the footer. A file without a footer is incomplete. See Kafka's
 //! `RecordsSnapshotWriter` and `MetadataImage.write`.
-//!
-//! Writes a metadata log that consists of one snapshot. Nothing is synced.
 
 use std::io;
 use std::ops::Range;
@@ -21,9 +19,10 @@ use super::batches::{self, BatchWriter};
 use super::{SnapshotId, create_segment, write_snapshot_file};
 use crate::apply::Replay;
 use crate::image::{Image, PartitionState};
+use crate::producer_ids::allocated_below;
 use crate::records::{
-    ConfigRecord, ControlRecord, FeatureLevel, METADATA_VERSION, MetadataRecord, OpaqueKey,
-    PartitionRecord, ProducerIds, TopicRecord, Versioned,
+    ControlRecord, FeatureLevel, METADATA_VERSION, MetadataRecord, OpaqueKey, PartitionRecord,
+    TopicRecord, Versioned,
 };
 
 /// Encodes the snapshot of an image whose last record was written in `epoch` at `last_timestamp`.
@@ -118,11 +117,7 @@ pub fn records_of(image: &Image) -> Vec<Versioned> {
     configs(image, &mut emit);
     opaque_records(image, &mut emit, |key| matches!(key, OpaqueKey::Quota(..)));
     if image.next_producer_id > ProducerId::new(0) {
-        emit(MetadataRecord::ProducerIds(ProducerIds {
-            broker_id: BrokerId::new(-1),
-            broker_epoch: -1,
-            next_producer_id: image.next_producer_id,
-        }));
+        emit(allocated_below(image.next_producer_id));
     }
     opaque_records(image, &mut emit, |key| {
         matches!(key, OpaqueKey::Acl(_) | OpaqueKey::Scram(..) | OpaqueKey::Token(_))
@@ -142,14 +137,12 @@ fn features(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
 }
 
 fn topics(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
-    let mut topics: Vec<_> = image.topics.values().collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
-    for topic in topics {
+    for topic in image.sorted_topics() {
         emit(MetadataRecord::Topic(TopicRecord {
             name: topic.name.to_string(),
             topic_id: topic.id,
         }));
-        for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+        for (index, state) in topic.indexed_partitions() {
             emit(MetadataRecord::Partition(state.to_record(topic.id, index)));
         }
     }
@@ -159,14 +152,8 @@ fn configs(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
     let mut resources: Vec<_> = image.configs.iter().collect();
     resources.sort();
     for (resource, overrides) in resources {
-        let (resource_type, resource_name) = resource.to_type_and_name();
         for (name, value) in overrides.iter() {
-            emit(MetadataRecord::Config(ConfigRecord {
-                resource_type,
-                resource_name: resource_name.clone(),
-                name: name.clone(),
-                value: Some(value.clone()),
-            }));
+            emit(resource.config_record(name.clone(), Some(value.clone())));
         }
     }
 }
@@ -209,7 +196,7 @@ impl PartitionState {
     }
 }
 
-/// Blocks.
+/// Writes a metadata log that consists of one snapshot. Blocks.
 pub fn import(
     files: &dyn FileSystem,
     directory: &Path,

@@ -1,7 +1,5 @@
-//! Visits the batches of a file in chunks, stopping at the first corrupt one.
-//!
-//! Distinguishes a torn tail of the metadata log from corruption
-//! (`docs/internals/decisions/14-damaged-logs.md`).
+//! Visits the batches of a file in chunks, stopping at the first corrupt one, and distinguishes a
+//! torn tail of the metadata log from corruption (`docs/internals/decisions/14-damaged-logs.md`).
 //!
 //! Every append is synced before the next begins, so only the last one can be torn. It may consist
 //! of several batches, which share a timestamp and a leader epoch.
@@ -115,14 +113,14 @@ pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool
     let is_header_whole = bad.bytes.start % 512 + HEADER_LEN as u64 <= 512;
     let time_and_epoch =
         |header: BatchHeader| (header.max_timestamp, header.partition_leader_epoch);
-    let mut append = bad.header.filter(|_| is_header_whole).map(time_and_epoch);
+    let mut append = if is_header_whole { bad.header.map(time_and_epoch) } else { None };
     let mut bad = bad.clone();
     while bad.hides_valid_data() {
         let (true, Some(mut next)) = (bad.looks_unwritten, bad.resumes_at) else {
             return Ok(bad.looks_unwritten);
         };
         let walked = walk_from(file, bad.bytes.end, |batch| {
-            let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) else {
+            let (Some(header), Ok(())) = (batch.header(), batch.verify()) else {
                 return Verdict::Damaged(String::new());
             };
             next = header.last_offset().plus(1);

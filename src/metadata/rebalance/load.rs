@@ -65,7 +65,7 @@ pub fn by_load(image: &Image, traffic: &Traffic) -> Vec<MetadataRecord> {
 fn loads<'a>(image: &'a Image, traffic: &Traffic) -> Vec<Load<'a>> {
     let mut led: HashMap<BrokerId, Vec<Led<'a>>> = HashMap::new();
     for topic in user_topics(image) {
-        for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+        for (index, state) in topic.indexed_partitions() {
             let bytes = traffic.get(&(topic.id, index)).copied().unwrap_or(0);
             // The limit keeps all sums in range, whatever a broker has reported.
             let weight = bytes.min(u32::MAX.into());

@@ -115,7 +115,9 @@ impl ReplicaPlacer {
         let controller = if is_led_by_controller(topic) { self.controller } else { None };
         let place_one = |_| {
             let leader = controller.or_else(|| self.next_leader(&in_topic));
-            leader.into_iter().for_each(|id| *in_topic.entry(id).or_default() += 1);
+            if let Some(id) = leader {
+                *in_topic.entry(id).or_default() += 1;
+            }
             let replicas = self.fill(Vec::from_iter(leader), factor);
             if is_user_topic(topic) {
                 self.count(&replicas);
@@ -133,10 +135,9 @@ impl ReplicaPlacer {
             load.replicas += 1;
             if rank == 0 {
                 load.leaders += 1;
-                replicas
-                    .get(1)
-                    .into_iter()
-                    .for_each(|successor| *load.successors.entry(*successor).or_default() += 1);
+                if let Some(successor) = replicas.get(1) {
+                    *load.successors.entry(*successor).or_default() += 1;
+                }
             }
         }
     }
@@ -219,21 +220,19 @@ pub(crate) fn replace_broker(image: &Image, removed: BrokerId) -> Vec<MetadataRe
     let mut remaining = Candidate::all(image);
     remaining.retain(|broker| broker.id != removed);
     let mut placer = ReplicaPlacer::among(image, &remaining);
-    let mut topics: Vec<_> = image.topics.values().collect();
-    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let mut records = Vec::new();
-    for topic in topics {
-        let partitions = topic.partitions.iter().zip((0..).map(PartitionIndex::new));
-        for (state, index) in partitions.filter(|(state, _)| state.replicas.contains(&removed)) {
-            let mut kept = state.replicas.clone();
-            kept.retain(|id| *id != removed);
-            if placer.is_registered(state.leader) && !kept.contains(&state.leader) {
-                kept.insert(0, state.leader);
-            }
-            let replicas = placer.fill(kept, state.replicas.len());
-            placer.count(&replicas);
-            records.push(reassign(topic, index, replicas));
+    for (topic, index, state) in image.sorted_partitions() {
+        if !state.replicas.contains(&removed) {
+            continue;
         }
+        let mut kept = state.replicas.clone();
+        kept.retain(|id| *id != removed);
+        if placer.is_registered(state.leader) && !kept.contains(&state.leader) {
+            kept.insert(0, state.leader);
+        }
+        let replicas = placer.fill(kept, state.replicas.len());
+        placer.count(&replicas);
+        records.push(reassign(topic, index, replicas));
     }
     records
 }

@@ -54,7 +54,7 @@ fn with_topics(image: &Image, count: u128) -> Image {
 fn converge(image: Image) -> (Image, usize) {
     let live = LiveBrokers::of(&image);
     let mut adoptions = BTreeMap::<_, Vec<_>>::new();
-    for (topic, index, state) in partitions(&image) {
+    for (topic, index, state) in image.sorted_partitions() {
         let desired = live.desired_leader(topic.name.as_str(), index, &state.replicas).unwrap();
         if state.leader != desired {
             adoptions.entry(desired).or_default().push(((topic.id, index), state.leader_epoch));
@@ -69,7 +69,9 @@ fn converge(image: Image) -> (Image, usize) {
 
 fn leader_counts(image: &Image) -> BTreeMap<BrokerId, usize> {
     let mut counts = BTreeMap::new();
-    partitions(image).for_each(|(_, _, state)| *counts.entry(state.leader).or_default() += 1);
+    image
+        .sorted_partitions()
+        .for_each(|(_, _, state)| *counts.entry(state.leader).or_default() += 1);
     counts
 }
 
@@ -86,7 +88,7 @@ fn a_failure_among_a_hundred_brokers_moves_only_its_partitions_and_spreads_them(
 
     let failed = image.broker(BrokerId::new(1)).unwrap();
     let fenced = applied(&image, &fence(&image, &[failed.wal()]));
-    let orphans = partitions(&fenced).filter(|(_, _, state)| state.leader == NO_LEADER);
+    let orphans = fenced.sorted_partitions().filter(|(_, _, state)| state.leader == NO_LEADER);
     assert!(orphans.map(|(_, _, state)| state.source_wal()).eq(vec![Some(failed.wal()); share]));
     let (adopted, moves) = converge(fenced);
     assert_eq!(moves, share);
