@@ -15,6 +15,11 @@ impl Image {
         })
     }
 
+    /// Every ACL that this release can interpret, with its id.
+    pub(super) fn readable_acls(&self) -> impl Iterator<Item = (Uuid, Acl)> {
+        self.acl_records().filter_map(|(id, value)| Some((id, acls::decode(value)?)))
+    }
+
     /// The ids of the ACLs that have a code which this release does not know.
     pub fn unreadable_acls(&self) -> impl Iterator<Item = Uuid> {
         self.acl_records().filter(|(_, value)| acls::decode(value).is_none()).map(|(id, _)| id)
@@ -27,8 +32,7 @@ impl Image {
 
 pub(super) fn index(image: &Image) -> AclIndex {
     let mut index = AclIndex::default();
-    let decoded = image.acl_records().filter_map(|(id, value)| Some((id, acls::decode(value)?)));
-    decoded.for_each(|(id, acl)| index.insert(id, acl));
+    image.readable_acls().for_each(|(id, acl)| index.insert(id, acl));
     index
 }
 

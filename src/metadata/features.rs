@@ -43,13 +43,16 @@ pub(super) fn default_level(feature: &str) -> i16 {
 impl Image {
     /// The level of `share.version`: 1 enables share groups, and 2 their dead-letter queues.
     pub fn share_version(&self) -> i16 {
-        self.features.get(SHARE_VERSION).copied().unwrap_or_else(|| default_level(SHARE_VERSION))
+        self.effective_level(SHARE_VERSION)
     }
 
     /// The level of `streams.version`: 1 enables streams groups.
     pub fn streams_version(&self) -> i16 {
-        let recorded = self.features.get(STREAMS_VERSION).copied();
-        recorded.unwrap_or_else(|| default_level(STREAMS_VERSION))
+        self.effective_level(STREAMS_VERSION)
+    }
+
+    fn effective_level(&self, feature: &str) -> i16 {
+        self.features.get(feature).copied().unwrap_or_else(|| default_level(feature))
     }
 
     /// The levels above 0 that are in effect, whether recorded or by default.

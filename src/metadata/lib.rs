@@ -54,6 +54,5 @@ pub use records::{
 };
 pub use size_limit::Addition;
 pub use store::additions::DryRun;
-pub use store::shared::ChangeLock;
-pub use store::shared::EncodedSnapshot;
+pub use store::shared::{ChangeLock, EncodedSnapshot};
 pub use store::{ImageListener, MetadataStore};

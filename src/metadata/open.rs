@@ -81,9 +81,8 @@ impl OpenMetadata {
     }
 
     pub(super) fn location(&self) -> Result<MetadataLocation, OpenMetadataError> {
-        let listed = self.env.files.list(&self.directory).map_err(|e| {
-            OpenMetadataError::Unusable(format!("{} cannot be read: {e}", self.directory.display()))
-        })?;
+        let listed =
+            self.env.files.list(&self.directory).map_err(|e| unreadable(&self.directory, &e))?;
         let directories = listed.iter().filter(|entry| entry.kind == EntryKind::Directory);
         let mut partitions =
             directories.filter_map(|entry| DirectoryName::parse(&entry.name).partition());

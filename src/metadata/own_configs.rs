@@ -12,7 +12,7 @@ use highwater_env::{FileSystem, write_atomically};
 use highwater_observe::{error, warn};
 use highwater_storage::checksum::crc32c;
 use highwater_types::Uuid;
-use highwater_types::wire::{StructReader, StructWriter, Wire, wire_structs};
+use highwater_types::wire::{self, StructReader, Wire, wire_structs};
 
 use crate::{ConfigChange, ConfigResource, Image};
 
@@ -132,9 +132,7 @@ fn entries_of(image: &Image) -> Vec<Entry> {
 }
 
 fn encode(entries: &Vec<Entry>) -> Vec<u8> {
-    let mut writer = StructWriter::default();
-    entries.write(&mut writer, 0);
-    let mut bytes = [&[VERSION][..], &writer.into_bytes()].concat();
+    let mut bytes = [&[VERSION][..], &wire::encode(entries, 0)].concat();
     bytes.extend(crc32c(&bytes).to_be_bytes());
     bytes
 }

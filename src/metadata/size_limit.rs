@@ -78,20 +78,21 @@ impl Share {
 
     /// For configs and ACLs this visits all of them.
     fn used_bytes(self, image: &Image) -> usize {
-        if self == Self::Topics {
-            return image.topics.len() * TOPIC_BYTES + image.partition_count * PARTITION_BYTES;
+        match self {
+            Self::Topics => {
+                image.topics.len() * TOPIC_BYTES + image.partition_count * PARTITION_BYTES
+            }
+            Self::Acls => image.acl_records().map(|(_, record)| acl_bytes(record.len())).sum(),
+            Self::Quotas => image.quota_records().map(quota_bytes).sum(),
+            Self::ScramUsers => {
+                image.scram_records().map(|(name, value)| credential_bytes(name, value)).sum()
+            }
+            Self::Configs | Self::GroupConfigs => {
+                let resources =
+                    image.configs.iter().filter(|(resource, _)| Self::of(resource) == self);
+                resources.map(|(resource, configs)| resource_bytes(resource, configs.iter())).sum()
+            }
         }
-        if self == Self::Acls {
-            return image.acl_records().map(|(_, record)| acl_bytes(record.len())).sum();
-        }
-        if self == Self::Quotas {
-            return image.quota_records().map(quota_bytes).sum();
-        }
-        if self == Self::ScramUsers {
-            return image.scram_records().map(|(name, value)| credential_bytes(name, value)).sum();
-        }
-        let resources = image.configs.iter().filter(|(resource, _)| Self::of(resource) == self);
-        resources.map(|(resource, configs)| resource_bytes(resource, configs.iter())).sum()
     }
 }
 

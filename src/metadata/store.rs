@@ -387,11 +387,9 @@ impl MetadataStore {
     }
 
     fn write(&self, writer: &mut Writer, plans: Vec<Plan>) -> Result<(), AppendError> {
-        let ended = |ended| AppendError::Failed(io::Error::other(ended));
-        self.shared
-            .iter()
-            .try_for_each(|shared| shared.log.check_undisturbed())
-            .map_err(AppendError::Failed)?;
+        if let Some(shared) = &self.shared {
+            shared.log.check_undisturbed().map_err(AppendError::Failed)?;
+        }
         let old = self.image();
         let now = self.env.clock.wall();
         let random = Arc::clone(&self.env.random);
@@ -421,7 +419,9 @@ impl MetadataStore {
             return Ok(());
         }
         if let Some(Sharing { log, .. }) = &self.shared {
-            let id = log.append([&old, &new], &batches).map_err(ended)?;
+            let id = log
+                .append([&old, &new], &batches)
+                .map_err(|ended| AppendError::Failed(io::Error::other(ended)))?;
             writer.spares = spares;
             log.incarnation.begin_publishing(id);
             log.set_applied(id, self.publish(&old, new, changed));

@@ -39,8 +39,7 @@ use self::load::LogFiles;
 use super::image::Image;
 pub use super::records::{ControlRecord, Voter};
 pub use batches::BatchWriter;
-pub use load::load_for_startup;
-pub use load::{ActiveSegment, LoadError, LoadedLog, load};
+pub use load::{ActiveSegment, LoadError, LoadedLog, load, load_for_startup};
 pub(crate) use snapshot::encode as encode_snapshot;
 pub use snapshot::{import, replay as replay_snapshot, replay_batches};
 

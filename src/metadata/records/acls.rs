@@ -7,7 +7,7 @@ use highwater_security::acl::{Acl, AclFields};
 use highwater_types::Uuid;
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame};
 
 const ADD: u32 = 18;
 const REMOVE: u32 = 19;
@@ -33,16 +33,10 @@ impl MetadataRecord {
 }
 
 fn record(kind: u32, id: Uuid, rest: impl FnOnce(&mut StructWriter)) -> MetadataRecord {
-    let mut w = start_frame(kind, 0);
-    w.uuid(id);
-    rest(&mut w);
-    w.no_tags();
-    MetadataRecord::Opaque(OpaqueChange {
-        kind,
-        key: Some(OpaqueKey::Acl(id)),
-        removes: kind == REMOVE,
-        value: w.into_bytes().into(),
-    })
+    MetadataRecord::Opaque(OpaqueChange::encode(kind, OpaqueKey::Acl(id), kind == REMOVE, |w| {
+        w.uuid(id);
+        rest(w);
+    }))
 }
 
 /// Interprets a whole record, including its frame. `None` if it has a code that is unknown.

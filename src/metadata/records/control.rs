@@ -4,7 +4,7 @@
 //! that begins with its own version (`LeaderChangeMessage`, `SnapshotHeaderRecord`,
 //! `SnapshotFooterRecord`, `KRaftVersionRecord`, `VotersRecord`).
 
-use highwater_types::wire::{StructReader, StructWriter, WireError};
+use highwater_types::wire::{StructReader, StructWriter, Wire, WireError};
 use highwater_types::{BrokerId, DirectoryId, Timestamp};
 
 /// A record of a control batch.
@@ -133,8 +133,7 @@ impl Voter {
             r.no_tags()?;
             Ok(endpoint)
         })?;
-        let kraft_versions = (r.i16()?, r.i16()?);
-        r.no_tags()?;
+        let kraft_versions = Wire::read(r, 0)?;
         r.no_tags()?;
         Ok(Self { id, directory_id, endpoints, kraft_versions })
     }
@@ -148,9 +147,7 @@ impl Voter {
             w.u16(*port);
             w.no_tags();
         });
-        w.i16(self.kraft_versions.0);
-        w.i16(self.kraft_versions.1);
-        w.no_tags();
+        self.kraft_versions.write(w, 0);
         w.no_tags();
     }
 }

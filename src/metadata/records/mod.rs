@@ -26,9 +26,9 @@ pub use control::{ControlRecord, Voter};
 pub use opaque::{OpaqueChange, OpaqueKey};
 pub use topics::{PartitionChange, PartitionRecord, TopicRecord};
 pub use versions::{
-    FORMAT_LEVEL, OLDEST_LEVEL, directories_supported, newest_level_of, transactions_supported,
+    FORMAT_LEVEL, OLDEST_LEVEL, cidr_acls_supported, directories_supported, newest_level_of,
+    scram_supported, transactions_supported,
 };
-pub use versions::{cidr_acls_supported, scram_supported};
 pub(crate) use versions::{
     controller_unregistration_supported, records_changed_between, tokens_supported,
 };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use highwater_types::Uuid;
-use highwater_types::wire::{StructReader, Wire, WireError, wire_structs};
+use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
 
 use super::{Endpoint, SupportedFeature, start_frame};
 
@@ -39,14 +39,22 @@ pub struct OpaqueChange {
 const UNREGISTER_CONTROLLER: u32 = 29;
 
 impl OpaqueChange {
-    /// Builds an `UnregisterControllerRecord` of version 0.
-    pub(crate) fn unregister_controller(id: i32) -> Self {
-        let kind = UNREGISTER_CONTROLLER;
+    /// Encodes a record of version 0 without tagged fields, whose fields `body` writes.
+    pub(super) fn encode(
+        kind: u32,
+        key: OpaqueKey,
+        removes: bool,
+        body: impl FnOnce(&mut StructWriter),
+    ) -> Self {
         let mut w = start_frame(kind, 0);
-        w.i32(id);
+        body(&mut w);
         w.no_tags();
-        let key = Some(OpaqueKey::Controller(id));
-        Self { kind, key, removes: true, value: w.into_bytes().into() }
+        Self { kind, key: Some(key), removes, value: w.into_bytes().into() }
+    }
+
+    /// Builds an `UnregisterControllerRecord`.
+    pub(crate) fn unregister_controller(id: i32) -> Self {
+        Self::encode(UNREGISTER_CONTROLLER, OpaqueKey::Controller(id), true, |w| w.i32(id))
     }
 
     /// Decodes the key and skips the rest of the body. `value` is the whole frame.

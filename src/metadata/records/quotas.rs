@@ -7,7 +7,7 @@
 use highwater_security::quota::{Entity, Quota};
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame};
 
 const KIND: u32 = 14;
 
@@ -15,22 +15,22 @@ const KIND: u32 = 14;
 pub(crate) fn change(entity: &Entity, key: &str, value: Option<f64>) -> MetadataRecord {
     let mut parts: Vec<_> = entity.parts().collect();
     parts.sort_unstable();
-    let mut w = start_frame(KIND, 0);
-    w.array_of(&parts, |w, (entity_type, name)| {
-        w.string(entity_type);
-        w.nullable_string(*name);
-        w.no_tags();
-    });
-    w.string(key);
-    w.raw(&value.unwrap_or(0.0).to_be_bytes());
-    w.bool(value.is_none());
-    w.no_tags();
-    MetadataRecord::Opaque(OpaqueChange {
-        kind: KIND,
-        key: Some(image_key(parts, key)),
-        removes: value.is_none(),
-        value: w.into_bytes().into(),
-    })
+    let removes = value.is_none();
+    MetadataRecord::Opaque(OpaqueChange::encode(
+        KIND,
+        image_key(parts.clone(), key),
+        removes,
+        |w| {
+            w.array_of(&parts, |w, (entity_type, name)| {
+                w.string(entity_type);
+                w.nullable_string(*name);
+                w.no_tags();
+            });
+            w.string(key);
+            w.raw(&value.unwrap_or(0.0).to_be_bytes());
+            w.bool(removes);
+        },
+    ))
 }
 
 /// Decodes a record that sets a quota. Returns `None` if this release does not know its entity.

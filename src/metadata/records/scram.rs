@@ -9,7 +9,7 @@
 use highwater_security::sasl::scram::{ScramCredential, ScramMechanism, ScramUser};
 use highwater_types::wire::{StructWriter, WireError};
 
-use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame, start_frame};
+use super::{MetadataRecord, OpaqueChange, OpaqueKey, skip_frame};
 
 const UPSERT: u32 = 11;
 const REMOVE: u32 = 22;
@@ -47,14 +47,12 @@ fn record(
     mechanism: ScramMechanism,
     rest: impl FnOnce(&mut StructWriter),
 ) -> MetadataRecord {
-    let mut w = start_frame(kind, 0);
-    w.string(name);
-    w.i8(mechanism as i8);
-    rest(&mut w);
-    w.no_tags();
-    let key = Some(OpaqueKey::Scram(name.to_owned(), mechanism as i8));
-    let value = w.into_bytes().into();
-    MetadataRecord::Opaque(OpaqueChange { kind, key, removes: kind == REMOVE, value })
+    let key = OpaqueKey::Scram(name.to_owned(), mechanism as i8);
+    MetadataRecord::Opaque(OpaqueChange::encode(kind, key, kind == REMOVE, |w| {
+        w.string(name);
+        w.i8(mechanism as i8);
+        rest(w);
+    }))
 }
 
 #[cfg(test)]

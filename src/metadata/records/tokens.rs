@@ -11,7 +11,7 @@ use highwater_security::sasl::DelegationToken;
 use highwater_types::Timestamp;
 use highwater_types::wire::{StructReader, StructWriter, WireError};
 
-use super::{OpaqueChange, OpaqueKey, skip_frame, start_frame};
+use super::{OpaqueChange, OpaqueKey, skip_frame};
 
 const UPSERT: u32 = 10;
 const REMOVE: u32 = 26;
@@ -57,14 +57,8 @@ fn principal(r: &mut StructReader<'_>) -> Result<Principal, WireError> {
 }
 
 fn record(kind: u32, id: &str, before_id: impl FnOnce(&mut StructWriter)) -> OpaqueChange {
-    let mut w = start_frame(kind, 0);
-    before_id(&mut w);
-    w.string(id);
-    w.no_tags();
-    OpaqueChange {
-        kind,
-        key: Some(OpaqueKey::Token(id.to_owned())),
-        removes: kind == REMOVE,
-        value: w.into_bytes().into(),
-    }
+    OpaqueChange::encode(kind, OpaqueKey::Token(id.to_owned()), kind == REMOVE, |w| {
+        before_id(w);
+        w.string(id);
+    })
 }

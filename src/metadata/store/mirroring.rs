@@ -40,8 +40,7 @@ impl MetadataStore {
     /// Makes all ACLs count as copied. Blocks.
     pub fn mark_acls_as_copied(&self) -> Result<(), MetadataError> {
         let image = self.image();
-        let stored = image.acl_records().filter_map(|(id, _)| Some((id, image.acl(id)?)));
-        let local = stored.filter(|(id, acl)| *id != copy_id(acl));
+        let local = image.readable_acls().filter(|(id, acl)| *id != copy_id(acl));
         let replacements = local.flat_map(|(id, acl)| {
             [MetadataRecord::remove_acl(id), MetadataRecord::add_acl(copy_id(&acl), &acl)]
         });
@@ -54,8 +53,7 @@ impl MetadataStore {
     /// the way is anything allowed that is denied both before and afterwards. Blocks.
     pub fn replace_copied_acls(&self, acls: &[Acl]) -> Result<(), ChangeError> {
         let image = self.image();
-        let stored = image.acl_records().filter_map(|(id, _)| Some((id, image.acl(id)?)));
-        let stored: Vec<_> = stored.collect();
+        let stored: Vec<_> = image.readable_acls().collect();
         let wanted: HashSet<&Acl> = acls.iter().collect();
         let mut present: HashSet<&Acl> = stored.iter().map(|(_, acl)| acl).collect();
         let added: Vec<_> = acls.iter().filter(|acl| present.insert(acl)).collect();

@@ -8,7 +8,7 @@ use highwater_env::Mistake;
 use highwater_storage::remote::wal::Entry;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{MetadataStore, Writer};
+use super::{ImageListener, MetadataStore, Writer};
 use crate::apply::Replay;
 use crate::change::MetadataError;
 use crate::etcd::Deposed;
@@ -18,7 +18,6 @@ use crate::log::replay_batches;
 use crate::open::OpenMetadata;
 use crate::records::MetadataRecord;
 use crate::shared_log::{SharedLock, SharedLog};
-use crate::store::ImageListener;
 use crate::transitions;
 
 pub(super) struct Sharing {
@@ -172,7 +171,9 @@ impl MetadataStore {
             writer.spares = spares;
             shared.log.incarnation.begin_publishing(id);
             let new = self.publish(&old, new, changed);
-            shared.on_remote_change.get().into_iter().for_each(|listener| listener(&old, &new));
+            if let Some(listener) = shared.on_remote_change.get() {
+                listener(&old, &new);
+            }
             shared.log.set_applied(id, new);
         }
         Ok(())
