@@ -19,7 +19,6 @@ pub mod leaders;
 mod lifecycle;
 pub mod log;
 pub mod membership;
-mod new_partitions;
 mod open;
 mod own_configs;
 mod placement;
@@ -46,8 +45,9 @@ pub use change::{
     ReadOnlyTopic, SizeLimitExceeded, TopicRef,
 };
 pub use collisions::CollisionIndex;
-pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
-pub use new_partitions::{NewPartitions, RecentPartitions};
+pub use image::{
+    ConfigResource, Image, NewPartitions, PartitionState, QuorumState, RecentPartitions, Topic,
+};
 pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,

@@ -25,8 +25,7 @@ use tokio::sync::{Notify, watch};
 use super::client::{Etcd, EtcdError};
 use super::export::{self, CutState, Kept};
 use super::lock::{Claim, Urgency};
-use super::members::{Member, Members};
-use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
+use super::state::{self, ClusterState, Member, Members, MetadataRoot, Stored, WalState};
 use super::view::View;
 use crate::cluster_version;
 

@@ -6,8 +6,7 @@ use highwater_types::BrokerId;
 
 use super::client::{Etcd, EtcdError};
 use super::incarnation::Incarnation;
-use super::members::Member;
-use super::state::WalState;
+use super::state::{Member, WalState};
 
 /// A configured node id is refused if its holder outlasts this many lease periods.
 const TAKEN_LEASES_MAX: u32 = 3;

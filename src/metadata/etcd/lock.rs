@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::client::{Etcd, EtcdError};
-use super::members::Member;
+use super::state::Member;
 
 const KEY: &str = "lock";
 /// The lock is taken from a holder that has kept it for this many lease periods, because a request

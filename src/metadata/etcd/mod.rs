@@ -11,7 +11,7 @@
 //!
 //! - `client` has the calls, and a runtime of their own. `gateway` and `http` send them to etcd's
 //!   JSON gateway, and `memory` serves those of a test cluster.
-//! - `state` and `members` define the values, and `view` reads them all at once.
+//! - `state` defines the values, and `view` reads them all at once.
 //! - `join` claims a node id. `incarnation` keeps it, and `lock` takes the lock.
 //! - `export` finds what all write-ahead logs had at one revision.
 
@@ -22,7 +22,6 @@ mod http;
 mod incarnation;
 mod join;
 mod lock;
-mod members;
 mod memory;
 mod state;
 mod view;
@@ -34,7 +33,6 @@ pub use self::export::{Cuts, Export, ExportError, Kept};
 pub use self::incarnation::{Deposed, Incarnation};
 pub use self::join::{Candidacy, NodeChoice};
 pub(crate) use self::lock::Urgency;
-pub use self::members::{Member, Members};
 pub use self::memory::{MemoryEtcd, MemoryLink};
-pub use self::state::{ClusterState, MetadataRoot, Stored};
+pub use self::state::{ClusterState, Member, Members, MetadataRoot, Stored};
 pub use self::view::View;

@@ -1,15 +1,20 @@
-//! The keys on which safety depends. They change only by compare-and-swap.
+//! The values of the keys. Safety depends on the first two, which change only by compare-and-swap.
 //!
 //! - `state` has `format`, `clusterId` and `storeId`. Format 1 adds `wal` and `summary`, and the
 //!   later ones add `metadata`. Their number is the cluster version, which keeps out the brokers of
 //!   a release without it.
 //! - `wal/TERM-RANDOM` has `open` and `summary`. Its format 2 adds `format` and `confirmedEnd`.
 //!   Earlier releases ignore both, and write format 1.
+//! - `live/NODE_ID` has `wal`, `lease`, `peer` and perhaps `walStore`, under its broker's lease.
+
+use std::collections::BTreeMap;
 
 use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{EntryId, SummaryId, WalId};
+use highwater_types::BrokerId;
 use serde_json::{Value, json};
 
+use super::client::{Etcd, EtcdError};
 use crate::cluster_version::{NEWEST, UNRECORDED};
 
 pub(super) const KEY: &str = "state";
@@ -157,6 +162,61 @@ fn summary_in(value: &Value) -> Option<Option<SummaryId>> {
     match value.get("summary")? {
         Value::Null => Some(None),
         name => SummaryId::parse(name.as_str()?).map(Some),
+    }
+}
+
+pub(super) const MEMBER_FOLDER: &str = "live/";
+
+/// A broker that is running.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Identifies the incarnation.
+    pub wal: WalId,
+    /// Random and positive.
+    pub lease: i64,
+    /// How the other brokers reach and recognize it; see `broker::peers`.
+    pub peer: String,
+    /// The location of its WAL store.
+    pub wal_store: Option<String>,
+}
+
+pub type Members = BTreeMap<BrokerId, Member>;
+
+impl Json for Member {
+    fn to_json(&self) -> Value {
+        let mut value =
+            json!({ "wal": self.wal.to_string(), "lease": self.lease, "peer": self.peer });
+        if let Some(location) = &self.wal_store {
+            value["walStore"] = location.as_str().into();
+        }
+        value
+    }
+
+    fn from_json(value: &Value) -> Option<Self> {
+        Some(Self {
+            wal: WalId::parse(value["wal"].as_str()?)?,
+            lease: value["lease"].as_i64()?,
+            peer: value["peer"].as_str()?.to_owned(),
+            wal_store: value["walStore"].as_str().map(str::to_owned),
+        })
+    }
+}
+
+impl Member {
+    /// Renews the lease, and takes the key of `node` if it is free. Returns false if another broker
+    /// has it.
+    pub(super) async fn take_key(&self, etcd: &Etcd, node: BrokerId) -> Result<bool, EtcdError> {
+        let key = format!("{MEMBER_FOLDER}{node}");
+        let value = Stored::encode(self.clone()).bytes;
+        let holder = match etcd.renew(self.lease).await? {
+            true => etcd.get(&key).await?.value,
+            false => None,
+        };
+        let holder = match holder {
+            None => etcd.compare_and_swap(&key, None, Some(&value), self.lease).await?,
+            holder => holder,
+        };
+        Ok(holder == Some(value))
     }
 }
 

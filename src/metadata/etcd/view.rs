@@ -8,8 +8,7 @@ use highwater_types::BrokerId;
 
 use super::client::{Etcd, EtcdError};
 use super::export::{self, CutState};
-use super::members::{self, Members};
-use super::state::{self, ClusterState, Json, Stored, WalState};
+use super::state::{self, ClusterState, Json, Members, Stored, WalState};
 
 #[derive(Clone, Debug, Default)]
 pub struct View {
@@ -101,7 +100,7 @@ impl Etcd {
         let (pairs, revision) = self.get_all().await?;
         let mut view = View { revision, ..View::default() };
         for (key, bytes) in pairs {
-            let node = key.strip_prefix(members::FOLDER).and_then(|id| id.parse().ok());
+            let node = key.strip_prefix(state::MEMBER_FOLDER).and_then(|id| id.parse().ok());
             if key == state::KEY {
                 view.state = decode(&key, Some(bytes))?;
             } else if key == export::KEY {
