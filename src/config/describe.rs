@@ -74,7 +74,7 @@ fn topic_setting(
     overrides: &Overrides,
     row: &'static Setting,
 ) -> DescribedConfig {
-    let overridden = overrides.get(row.name).and_then(|text| row.parse(text).ok());
+    let overridden = row.value_in(overrides);
     let set_here = overridden.as_ref().map(|value| synonym(row, value, Source::Topic));
     let of_broker =
         row.synonyms().first().map(|name| broker_synonyms(layers, name)).unwrap_or_default();
@@ -95,7 +95,7 @@ fn group_setting(
     overrides: &Overrides,
     row: &'static Setting,
 ) -> DescribedConfig {
-    let overridden = overrides.get(row.name).and_then(|text| row.parse(text).ok());
+    let overridden = row.value_in(overrides);
     let set_here = overridden.as_ref().map(|value| synonym(row, value, Source::Group));
     let fallbacks = match row.synonyms().first() {
         Some(name) => broker_synonyms(layers, name),
@@ -121,7 +121,7 @@ fn group_default(row: &'static Setting, value: &Value) -> Synonym {
 /// a value that is set has the source `DynamicDefault`.
 pub fn describe_client_metrics(overrides: &Overrides) -> Vec<DescribedConfig> {
     let describe = |row: &'static Setting| {
-        let overridden = overrides.get(row.name).and_then(|text| row.parse(text).ok());
+        let overridden = row.value_in(overrides);
         let set_here = overridden.iter().map(|value| synonym(row, value, Source::DynamicDefault));
         let synonyms = set_here.collect();
         described(row, overridden.or_else(|| row.default_value()), synonyms)
@@ -146,17 +146,17 @@ pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
 
 /// Describes the cluster-wide dynamic defaults.
 pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
-    let set = table::broker_settings().filter(|row| layers.cluster.contains_key(row.name));
-    set.filter_map(|row| {
-        let value = row.parse(layers.cluster.get(row.name)?).ok()?;
-        let set = broker_synonym(layers, row, &value, Source::DynamicDefault);
-        Some(DescribedConfig { value: set.value.clone(), ..described(row, None, vec![set]) })
-    })
-    .chain(describe_unlisted(
-        Layers { broker: &Overrides::new(), ..layers },
-        layers.cluster.keys().map(String::as_str),
-    ))
-    .collect()
+    table::broker_settings()
+        .filter_map(|row| {
+            let value = row.value_in(layers.cluster)?;
+            let set = broker_synonym(layers, row, &value, Source::DynamicDefault);
+            Some(DescribedConfig { value: set.value.clone(), ..described(row, None, vec![set]) })
+        })
+        .chain(describe_unlisted(
+            Layers { broker: &Overrides::new(), ..layers },
+            layers.cluster.keys().map(String::as_str),
+        ))
+        .collect()
 }
 
 /// Describes the per-listener and plug-in settings among `keys`. A value of unknown type may be a

@@ -152,13 +152,10 @@ impl<'a> Layers<'a> {
     /// Returns the value of a broker setting in each layer, the effective one first. An override
     /// that does not parse, such as one written by a newer version, is ignored.
     pub fn all(self, setting: &Setting) -> Vec<(Value, Source)> {
-        let dynamic = |overrides: &Overrides| {
-            overrides.get(setting.name).and_then(|text| setting.parse(text).ok())
-        };
         let given = self.statics.get(setting.name).map(|given| given.value.clone());
         let candidates = [
-            (dynamic(self.broker), Source::DynamicBroker),
-            (dynamic(self.cluster), Source::DynamicDefault),
+            (setting.value_in(self.broker), Source::DynamicBroker),
+            (setting.value_in(self.cluster), Source::DynamicDefault),
             (given, Source::StaticBroker),
             (self.default_value(setting), Source::Default),
         ];
@@ -254,6 +251,73 @@ impl<'a> Layers<'a> {
     fn value_by_name(self, name: &str) -> Option<Value> {
         self.value(table::broker(name).expect("settings read by the broker are rows of the table"))
     }
+}
+
+/// Looks up the settings of a topic or a group: in its overrides, then in the broker's layers.
+#[derive(Clone, Copy)]
+pub(crate) struct Lookup<'a> {
+    pub(crate) layers: Layers<'a>,
+    pub(crate) overrides: &'a Overrides,
+    row_of: fn(&str) -> Option<&'static Setting>,
+}
+
+impl<'a> Lookup<'a> {
+    pub(crate) fn topic(layers: Layers<'a>, overrides: &'a Overrides) -> Self {
+        Self { layers, overrides, row_of: table::topic }
+    }
+
+    pub(crate) fn group(layers: Layers<'a>, overrides: &'a Overrides) -> Self {
+        Self { layers, overrides, row_of: table::group }
+    }
+
+    pub(crate) fn row(self, name: &str) -> &'static Setting {
+        (self.row_of)(name).expect("settings read for topics and groups are rows of the table")
+    }
+
+    pub(crate) fn value(self, name: &str) -> Option<Value> {
+        let row = self.row(name);
+        row.value_in(self.overrides).or_else(|| self.layers.topic_fallback(row))
+    }
+
+    pub(crate) fn number(self, name: &str) -> i64 {
+        match self.value(name) {
+            Some(Value::Number(number)) => number,
+            other => unreachable!("{name} is not a number with a default: {other:?}"),
+        }
+    }
+
+    pub(crate) fn int(self, name: &str) -> i32 {
+        i32::try_from(self.number(name)).expect("the setting has a 32-bit type")
+    }
+
+    /// Returns a group setting within the broker's bounds, which may have changed since it was set.
+    pub(crate) fn bounded(self, name: &str) -> i32 {
+        let [min, max] = bound_keys(name).map(|key| self.layers.int(&key));
+        self.int(name).min(max).max(min)
+    }
+
+    pub(crate) fn double(self, name: &str) -> f64 {
+        match self.value(name) {
+            Some(Value::Double(number)) => number,
+            other => unreachable!("{name} is not a float with a default: {other:?}"),
+        }
+    }
+
+    pub(crate) fn flag(self, name: &str) -> bool {
+        self.value(name) == Some(Value::Boolean(true))
+    }
+
+    /// Returns a setting of any type as text. It must have a default.
+    pub(crate) fn text(self, name: &str) -> String {
+        self.value(name).expect("the setting has a default").to_string()
+    }
+}
+
+/// The broker's keys for the minimum and the maximum of a group setting. Those of
+/// `share.session.timeout.ms` are `group.share.min.session.timeout.ms` and its twin with `max`.
+pub(crate) fn bound_keys(name: &str) -> [String; 2] {
+    let (kind, rest) = name.split_once('.').expect("a bounded setting begins with the group type");
+    ["min", "max"].map(|bound| format!("group.{kind}.{bound}.{rest}"))
 }
 
 /// Converts hours and minutes to milliseconds. A negative retention time means "unlimited".

@@ -209,8 +209,7 @@ pub(crate) fn validate_delivery(overrides: &Overrides) -> Result<(), InvalidValu
 
 fn value(overrides: &Overrides, name: &str) -> Option<Value> {
     let setting = table::topic(name).expect("the delivery settings are rows of the table");
-    let overridden = overrides.get(name).and_then(|text| setting.parse(text).ok());
-    overridden.or_else(|| setting.default_value())
+    setting.value_in(overrides).or_else(|| setting.default_value())
 }
 
 fn text(overrides: &Overrides, name: &str) -> String {

@@ -5,9 +5,8 @@ use std::time::Duration;
 use highwater_types::TopicName;
 use jiff::{Span, SpanRelativeTo};
 
-use crate::layers::{Layers, Overrides, is_true};
-use crate::setting::value::{InvalidValue, Value};
-use crate::table;
+use crate::layers::{Layers, Lookup, Overrides, is_true};
+use crate::setting::value::InvalidValue;
 
 /// The topic config that makes a topic accept dead letters.
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
@@ -79,24 +78,25 @@ pub struct DeadLetterSettings {
 
 impl ShareSettings {
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
-        let group = Group { layers, overrides };
-        let unconfigured = Group { layers, overrides: &Overrides::new() };
+        let group = Lookup::group(layers, overrides);
         Self {
-            session_timeout_ms: group.bounded("session.timeout.ms"),
-            heartbeat_interval_ms: group.bounded("heartbeat.interval.ms"),
-            assignment_interval_ms: group.bounded("assignment.interval.ms"),
+            session_timeout_ms: group.bounded("share.session.timeout.ms"),
+            heartbeat_interval_ms: group.bounded("share.heartbeat.interval.ms"),
+            assignment_interval_ms: group.bounded("share.assignment.interval.ms"),
             members_max: layers.size("group.share.max.size"),
             sessions_max: layers.size("group.share.max.share.sessions"),
-            lock_duration_ms: group.bounded("record.lock.duration.ms"),
-            delivery_count_limit: i16::try_from(group.bounded("delivery.count.limit"))
+            lock_duration_ms: group.bounded("share.record.lock.duration.ms"),
+            delivery_count_limit: i16::try_from(group.bounded("share.delivery.count.limit"))
                 .unwrap_or(i16::MAX),
-            record_locks_max: group.bounded("partition.max.record.locks"),
+            record_locks_max: group.bounded("share.partition.max.record.locks"),
             renew_enabled: group.flag("share.renew.acknowledge.enable"),
             read_committed: group.text("share.isolation.level") == "read_committed",
             offset_reset: offset_reset(&group.text("share.auto.offset.reset")),
             backoff: group.backoff(),
             dead_letters: group.dead_letters(),
-            has_default_dead_letters: unconfigured.dead_letters().is_some(),
+            has_default_dead_letters: Lookup::group(layers, &Overrides::new())
+                .dead_letters()
+                .is_some(),
         }
     }
 }
@@ -174,7 +174,7 @@ pub(crate) fn check_dead_letter_override(
     layers: Layers<'_>,
     overrides: &Overrides,
 ) -> Result<(), InvalidValue> {
-    let settings = Group { layers, overrides }.dead_letters();
+    let settings = Lookup::group(layers, overrides).dead_letters();
     let Some(topic) = settings.and_then(|settings| settings.topic) else { return Ok(()) };
     check_dead_letter_name(layers, &topic).map_err(|reason| InvalidValue::Value {
         name: DEAD_LETTER_TOPIC.to_owned(),
@@ -183,20 +183,15 @@ pub(crate) fn check_dead_letter_override(
     })
 }
 
-#[derive(Clone, Copy)]
-struct Group<'a> {
-    layers: Layers<'a>,
-    overrides: &'a Overrides,
-}
-
-impl Group<'_> {
+impl Lookup<'_> {
+    /// NaN, which passes Kafka's range check, counts as the minimum.
     fn backoff(self) -> Option<RedeliveryBackoff> {
         let initial_ms = self.number("highwater.share.redelivery.backoff.ms");
         (initial_ms > 0).then(|| RedeliveryBackoff {
             initial_ms,
-            multiplier: self.double("highwater.share.redelivery.backoff.multiplier", 1.0),
+            multiplier: self.double("highwater.share.redelivery.backoff.multiplier").max(1.0),
             max_ms: self.number("highwater.share.redelivery.backoff.max.ms").max(initial_ms),
-            jitter: self.double("highwater.share.redelivery.backoff.jitter", 0.0),
+            jitter: self.double("highwater.share.redelivery.backoff.jitter").max(0.0),
         })
     }
 
@@ -210,43 +205,6 @@ impl Group<'_> {
         let copies_by_default = copy_record && !self.overrides.contains_key(COPY_RECORD);
         let restricts_readers = topic.is_none() || copies_by_default;
         Some(DeadLetterSettings { topic, copy_record, restricts_readers })
-    }
-
-    /// Returns `share.<name>` within the broker's bounds, which may have changed since it was set.
-    fn bounded(self, name: &str) -> i32 {
-        let bound = |which| self.layers.number(&format!("group.share.{which}.{name}"));
-        let value = self.number(&format!("share.{name}")).min(bound("max")).max(bound("min"));
-        i32::try_from(value).expect("the bounds have a 32-bit type")
-    }
-
-    fn number(self, key: &str) -> i64 {
-        match self.value(key) {
-            Value::Number(number) => number,
-            other => unreachable!("{key} is not a number: {other:?}"),
-        }
-    }
-
-    /// NaN, which passes Kafka's range check, counts as `min`.
-    fn double(self, key: &str, min: f64) -> f64 {
-        match self.value(key) {
-            Value::Double(number) => number.max(min),
-            other => unreachable!("{key} is not a float: {other:?}"),
-        }
-    }
-
-    fn flag(self, key: &str) -> bool {
-        self.value(key) == Value::Boolean(true)
-    }
-
-    fn text(self, key: &str) -> String {
-        self.value(key).to_string()
-    }
-
-    /// An override that does not parse, such as one written by a newer version, is ignored.
-    fn value(self, key: &str) -> Value {
-        let row = table::group(key).expect("share group settings are rows of the table");
-        let set = self.overrides.get(key).and_then(|text| row.parse(text).ok());
-        set.or_else(|| self.layers.topic_fallback(row)).expect("share group settings have defaults")
     }
 }
 

@@ -1,8 +1,6 @@
 //! The effective settings of a streams group (Kafka's `GroupConfig`).
 
-use crate::layers::{Layers, Overrides};
-use crate::setting::value::Value;
-use crate::table;
+use crate::layers::{Layers, Lookup, Overrides};
 
 /// A streams group's overrides applied over the broker's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,30 +20,17 @@ impl StreamsSettings {
     /// Values are kept within the broker's bounds, which may have changed since they were set. An
     /// override that does not parse is ignored.
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
-        let value = |name: &str| {
-            let row = table::group(&format!("streams.{name}")).expect("a row of the table");
-            let set = overrides.get(row.name).and_then(|text| row.parse(text).ok());
-            set.or_else(|| layers.topic_fallback(row)).expect("the setting has a default")
-        };
-        let number = |name: &str| match value(name) {
-            Value::Number(number) => number,
-            other => unreachable!("{name} is not a number: {other:?}"),
-        };
-        let int = |name: &str| i32::try_from(number(name)).expect("the setting has a 32-bit type");
-        let bounded = |name: &str| {
-            let bound = |which| layers.int(&format!("group.streams.{which}.{name}"));
-            int(name).min(bound("max")).max(bound("min"))
-        };
-        let standbys = usize::try_from(number("num.standby.replicas")).unwrap_or(0);
-        let tags = value("rack.aware.assignment.tags").to_string();
+        let group = Lookup::group(layers, overrides);
+        let standbys = usize::try_from(group.number("streams.num.standby.replicas")).unwrap_or(0);
+        let tags = group.text("streams.rack.aware.assignment.tags");
         let tags = tags.split(',').map(str::trim).filter(|tag| !tag.is_empty());
         Self {
-            session_timeout_ms: bounded("session.timeout.ms"),
-            heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
-            assignment_interval_ms: bounded("assignment.interval.ms"),
-            initial_rebalance_delay_ms: int("initial.rebalance.delay.ms"),
-            task_offset_interval_ms: int("task.offset.interval.ms"),
-            acceptable_recovery_lag: number("acceptable.recovery.lag"),
+            session_timeout_ms: group.bounded("streams.session.timeout.ms"),
+            heartbeat_interval_ms: group.bounded("streams.heartbeat.interval.ms"),
+            assignment_interval_ms: group.bounded("streams.assignment.interval.ms"),
+            initial_rebalance_delay_ms: group.int("streams.initial.rebalance.delay.ms"),
+            task_offset_interval_ms: group.int("streams.task.offset.interval.ms"),
+            acceptable_recovery_lag: group.number("streams.acceptable.recovery.lag"),
             standby_replicas: standbys.min(layers.size("group.streams.max.standby.replicas")),
             required_client_tags: tags.map(str::to_owned).collect(),
             members_max: layers.size("group.streams.max.size"),

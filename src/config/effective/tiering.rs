@@ -5,9 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::broker::BrokerSettings;
-use super::topic::{Lookup, TopicSettings};
+use super::topic::TopicSettings;
 use crate::findings::Conflict;
-use crate::layers::{Layers, Overrides, is_true};
+use crate::layers::{Layers, Lookup, Overrides, is_true};
 use crate::setting::value::InvalidValue;
 
 pub const STORE: &str = "highwater.store";
@@ -159,7 +159,7 @@ impl Tiering {
         if is_true(overrides, COPY_DISABLE) {
             return Self::ReadOnly;
         }
-        let lookup = Lookup { layers, overrides };
+        let lookup = Lookup::topic(layers, overrides);
         let [bytes, ms] = ["bytes", "ms"].map(|unit| Limits::of(lookup, unit));
         Self::On(TieringLimits {
             local_retention_ms: ms.effective_local(),
@@ -185,7 +185,7 @@ pub(crate) fn validate_tiered(
     layers: Layers<'_>,
     overrides: &Overrides,
 ) -> Result<(), InvalidValue> {
-    let lookup = Lookup { layers, overrides };
+    let lookup = Lookup::topic(layers, overrides);
     let all = ["bytes", "ms"].map(|unit| Limits::of(lookup, unit));
     all.iter().try_for_each(Limits::check_local_retention)?;
     all.iter().try_for_each(Limits::check_copy_lag)?;
@@ -241,7 +241,7 @@ struct Limits {
 impl Limits {
     fn of(lookup: Lookup<'_>, unit: &'static str) -> Self {
         let [retention, local, lag] = ["retention", "local.retention", "remote.copy.lag"]
-            .map(|name| lookup.long(&format!("{name}.{unit}")));
+            .map(|name| lookup.number(&format!("{name}.{unit}")));
         Self { unit, retention, local, lag }
     }
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use crate::layers::{Layers, Overrides};
+use crate::layers::{Layers, Lookup, Overrides};
 use crate::setting::value::Value;
-use crate::table;
 
 /// How old data is removed (`cleanup.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,78 +117,40 @@ impl TopicSettings {
     /// Resolves the settings of a topic with these overrides. An override that does not parse, such
     /// as one written by a newer version, is ignored.
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
-        let lookup = Lookup { layers, overrides };
+        let lookup = Lookup::topic(layers, overrides);
         Self {
             cleanup_policy: lookup.cleanup_policy(),
             compression_type: lookup.target_codec(),
             compression_gzip_level: lookup.int("compression.gzip.level"),
             compression_lz4_level: lookup.int("compression.lz4.level"),
             compression_zstd_level: lookup.int("compression.zstd.level"),
-            delete_retention_ms: lookup.long("delete.retention.ms"),
-            file_delete_delay_ms: lookup.long("file.delete.delay.ms"),
-            flush_messages: lookup.long("flush.messages"),
-            flush_ms: lookup.long("flush.ms"),
+            delete_retention_ms: lookup.number("delete.retention.ms"),
+            file_delete_delay_ms: lookup.number("file.delete.delay.ms"),
+            flush_messages: lookup.number("flush.messages"),
+            flush_ms: lookup.number("flush.ms"),
             index_interval_bytes: lookup.int("index.interval.bytes"),
-            max_compaction_lag_ms: lookup.long("max.compaction.lag.ms"),
+            max_compaction_lag_ms: lookup.number("max.compaction.lag.ms"),
             max_decompressed_message_bytes: lookup.int("max.decompressed.message.bytes"),
             max_message_bytes: lookup.int("max.message.bytes"),
             message_timestamp_type: lookup.timestamp_type(),
-            message_timestamp_before_max_ms: lookup.long("message.timestamp.before.max.ms"),
-            message_timestamp_after_max_ms: lookup.long("message.timestamp.after.max.ms"),
+            message_timestamp_before_max_ms: lookup.number("message.timestamp.before.max.ms"),
+            message_timestamp_after_max_ms: lookup.number("message.timestamp.after.max.ms"),
             min_cleanable_dirty_ratio: lookup.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: lookup.long("min.compaction.lag.ms"),
+            min_compaction_lag_ms: lookup.number("min.compaction.lag.ms"),
             min_insync_replicas: lookup.int("min.insync.replicas"),
-            retention_bytes: lookup.long("retention.bytes"),
-            retention_ms: lookup.long("retention.ms"),
+            retention_bytes: lookup.number("retention.bytes"),
+            retention_ms: lookup.number("retention.ms"),
             retention_counts_from_append: lookup.retention_counts_from_append(),
             segment_bytes: lookup.segment_bytes(),
             segment_index_bytes: lookup.int("segment.index.bytes"),
-            segment_jitter_ms: lookup.long("segment.jitter.ms"),
-            segment_ms: lookup.long("segment.ms"),
+            segment_jitter_ms: lookup.number("segment.jitter.ms"),
+            segment_ms: lookup.number("segment.ms"),
             durability: lookup.durability(),
         }
     }
 }
 
-/// Looks up a topic setting in the overrides, then in the broker's layers.
-#[derive(Clone, Copy)]
-pub(crate) struct Lookup<'a> {
-    pub(crate) layers: Layers<'a>,
-    pub(crate) overrides: &'a Overrides,
-}
-
 impl Lookup<'_> {
-    fn value(self, name: &str) -> Option<Value> {
-        let setting = table::topic(name).expect("settings read for topics are rows of the table");
-        let overridden = self.overrides.get(name).and_then(|text| setting.parse(text).ok());
-        overridden.or_else(|| self.layers.topic_fallback(setting))
-    }
-
-    pub(crate) fn long(self, name: &str) -> i64 {
-        match self.value(name) {
-            Some(Value::Number(number)) => number,
-            other => unreachable!("{name} is not a number with a default: {other:?}"),
-        }
-    }
-
-    fn int(self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("the setting has a 32-bit type")
-    }
-
-    fn double(self, name: &str) -> f64 {
-        match self.value(name) {
-            Some(Value::Double(number)) => number,
-            other => unreachable!("{name} is not a float with a default: {other:?}"),
-        }
-    }
-
-    fn text(self, name: &str) -> String {
-        match self.value(name) {
-            Some(Value::Text(text)) => text,
-            other => unreachable!("{name} is not a string with a default: {other:?}"),
-        }
-    }
-
     fn cleanup_policy(self) -> CleanupPolicy {
         match self.value("cleanup.policy") {
             Some(Value::List(list)) => {
@@ -229,9 +190,8 @@ impl Lookup<'_> {
 
     /// True if the topic or the broker has a value other than the default.
     fn is_set(self, name: &str) -> bool {
-        let setting = table::topic(name).expect("settings read for topics are rows of the table");
         self.overrides.contains_key(name)
-            || setting.synonyms().iter().any(|synonym| self.layers.is_set(synonym))
+            || self.row(name).synonyms().iter().any(|synonym| self.layers.is_set(synonym))
     }
 
     /// `internal.segment.bytes` lets tests go below the minimum of `segment.bytes`.
@@ -247,9 +207,9 @@ impl Lookup<'_> {
             "os" => Durability::Os,
             "interval" => Durability::Interval {
                 every: Duration::from_millis(
-                    self.long("highwater.durability.interval.ms").unsigned_abs(),
+                    self.number("highwater.durability.interval.ms").unsigned_abs(),
                 ),
-                bytes: self.long("highwater.durability.interval.bytes").unsigned_abs(),
+                bytes: self.number("highwater.durability.interval.bytes").unsigned_abs(),
             },
             _ => Durability::Fsync,
         }

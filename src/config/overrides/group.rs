@@ -2,7 +2,7 @@
 
 use crate::effective::group_bounds::GROUP_TYPES;
 use crate::effective::share::check_dead_letter_override;
-use crate::layers::{Layers, Overrides};
+use crate::layers::{Layers, Overrides, bound_keys};
 use crate::setting::trim_value;
 use crate::setting::value::{InvalidValue, Value};
 use crate::table;
@@ -54,68 +54,20 @@ pub enum InvalidGroupOverride {
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 const ASSIGNOR: &str = "streams.assignor.name";
 
-/// Bounded group settings: the group's key, then the broker's keys for the minimum and maximum.
-const RANGES: &[(&str, &str, &str)] = &[
-    (
-        "consumer.heartbeat.interval.ms",
-        "group.consumer.min.heartbeat.interval.ms",
-        "group.consumer.max.heartbeat.interval.ms",
-    ),
-    (
-        "consumer.session.timeout.ms",
-        "group.consumer.min.session.timeout.ms",
-        "group.consumer.max.session.timeout.ms",
-    ),
-    (
-        "consumer.assignment.interval.ms",
-        "group.consumer.min.assignment.interval.ms",
-        "group.consumer.max.assignment.interval.ms",
-    ),
-    (
-        "share.heartbeat.interval.ms",
-        "group.share.min.heartbeat.interval.ms",
-        "group.share.max.heartbeat.interval.ms",
-    ),
-    (
-        "share.session.timeout.ms",
-        "group.share.min.session.timeout.ms",
-        "group.share.max.session.timeout.ms",
-    ),
-    (
-        "share.record.lock.duration.ms",
-        "group.share.min.record.lock.duration.ms",
-        "group.share.max.record.lock.duration.ms",
-    ),
-    (
-        "share.delivery.count.limit",
-        "group.share.min.delivery.count.limit",
-        "group.share.max.delivery.count.limit",
-    ),
-    (
-        "share.partition.max.record.locks",
-        "group.share.min.partition.max.record.locks",
-        "group.share.max.partition.max.record.locks",
-    ),
-    (
-        "share.assignment.interval.ms",
-        "group.share.min.assignment.interval.ms",
-        "group.share.max.assignment.interval.ms",
-    ),
-    (
-        "streams.heartbeat.interval.ms",
-        "group.streams.min.heartbeat.interval.ms",
-        "group.streams.max.heartbeat.interval.ms",
-    ),
-    (
-        "streams.session.timeout.ms",
-        "group.streams.min.session.timeout.ms",
-        "group.streams.max.session.timeout.ms",
-    ),
-    (
-        "streams.assignment.interval.ms",
-        "group.streams.min.assignment.interval.ms",
-        "group.streams.max.assignment.interval.ms",
-    ),
+/// The group settings for which the broker has a minimum and a maximum.
+const BOUNDED: &[&str] = &[
+    "consumer.heartbeat.interval.ms",
+    "consumer.session.timeout.ms",
+    "consumer.assignment.interval.ms",
+    "share.heartbeat.interval.ms",
+    "share.session.timeout.ms",
+    "share.record.lock.duration.ms",
+    "share.delivery.count.limit",
+    "share.partition.max.record.locks",
+    "share.assignment.interval.ms",
+    "streams.heartbeat.interval.ms",
+    "streams.session.timeout.ms",
+    "streams.assignment.interval.ms",
 ];
 
 /// Kafka's `group.streams.max.warmup.replicas`, an internal setting.
@@ -136,7 +88,7 @@ pub fn validate_group_overrides(
         table::group(name).expect("looked up above").parse(text)?;
     }
     let config = GroupConfig { layers, overrides };
-    RANGES.iter().try_for_each(|(key, min, max)| config.in_range(key, min, max))?;
+    BOUNDED.iter().try_for_each(|key| config.in_range(key))?;
     let standbys_max = layers.number("group.streams.max.standby.replicas");
     config.at_most("streams.num.standby.replicas", standbys_max)?;
     config.at_most("streams.num.warmup.replicas", WARMUP_REPLICAS_MAX)?;
@@ -150,9 +102,10 @@ pub fn validate_group_overrides(
 /// For the message of an [`InvalidGroupOverride::Range`], names the broker settings that define the
 /// range. The message itself is Kafka's, which does not.
 pub fn advice_for_group_range(message: &str) -> Option<String> {
-    let range =
-        RANGES.iter().find(|(key, ..)| message.contains(&format!("{key} must be in the range ")));
-    range.map(|(_, min, max)| format!("The broker settings {min} and {max} define that range."))
+    let key =
+        BOUNDED.iter().find(|key| message.contains(&format!("{key} must be in the range ")))?;
+    let [min, max] = bound_keys(key);
+    Some(format!("The broker settings {min} and {max} define that range."))
 }
 
 /// A group's overrides over the broker's settings.
@@ -165,15 +118,14 @@ struct GroupConfig<'a> {
 impl GroupConfig<'_> {
     /// `None` if the group does not set it.
     fn number(self, key: &str) -> Option<i64> {
-        match table::group(key)?.parse(self.overrides.get(key)?) {
-            Ok(Value::Number(number)) => Some(number),
+        match table::group(key)?.value_in(self.overrides) {
+            Some(Value::Number(number)) => Some(number),
             _ => None,
         }
     }
 
-    fn in_range(self, key: &'static str, min: &str, max: &str) -> Result<(), InvalidGroupOverride> {
-        let min = self.layers.number(min);
-        let max = self.layers.number(max);
+    fn in_range(self, key: &'static str) -> Result<(), InvalidGroupOverride> {
+        let [min, max] = bound_keys(key).map(|bound| self.layers.number(&bound));
         match self.number(key) {
             Some(number) if number < min || number > max => {
                 Err(InvalidGroupOverride::Range { key, min, max })

@@ -1,6 +1,6 @@
 //! Parses and validates the value of a setting, like Kafka's `ConfigDef.parseType`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use super::units;
 use super::valid::Valid;
@@ -24,6 +24,12 @@ impl Setting {
                 Err(self.invalid(&shown, violation.reason))
             }
         }
+    }
+
+    /// Returns the value that `overrides` give it. One that does not parse, such as one written by
+    /// a newer version, is ignored.
+    pub(crate) fn value_in(&self, overrides: &BTreeMap<String, String>) -> Option<Value> {
+        self.parse(overrides.get(self.name)?).ok()
     }
 
     /// Returns the parsed default, or `None` if it is null. It ignores `highwater.defaults`.
