@@ -48,11 +48,8 @@ impl fmt::Display for Note {
                 write!(f, "{origin}: unknown setting {}", key.escape_debug())
             }
             Self::Twice { key, origin } => {
-                write!(
-                    f,
-                    "{origin}: {} is set more than once; using this value",
-                    key.escape_debug()
-                )
+                let key = key.escape_debug();
+                write!(f, "{origin}: {key} is set more than once; using this value")
             }
             Self::Later(keys) => {
                 write!(f, "settings not supported yet: {}", keys.join(", "))
@@ -73,6 +70,13 @@ pub struct Problem {
     pub reason: String,
     /// The accepted values; empty if `reason` already describes them.
     pub accepted: String,
+}
+
+impl Problem {
+    /// For a `reason` that already describes the accepted values.
+    pub(super) fn new(origin: Option<Origin>, key: &str, reason: String) -> Self {
+        Self { origin, key: key.to_owned(), reason, accepted: String::new() }
+    }
 }
 
 impl fmt::Display for Problem {
@@ -98,12 +102,7 @@ pub(super) struct Findings {
 
 impl Findings {
     pub(super) fn reject(&mut self, origin: Origin, key: &str, reason: String) {
-        self.problems.push(Problem {
-            origin: Some(origin),
-            key: key.to_owned(),
-            reason,
-            accepted: String::new(),
-        });
+        self.problems.push(Problem::new(Some(origin), key, reason));
     }
 
     /// `text` continues a sentence that begins with the key.
@@ -117,4 +116,10 @@ impl Findings {
 pub(super) struct Conflict {
     pub(super) key: &'static str,
     pub(super) reason: String,
+}
+
+impl Conflict {
+    pub(super) fn new(key: &'static str, reason: impl Into<String>) -> Self {
+        Self { key, reason: reason.into() }
+    }
 }

@@ -320,13 +320,11 @@ fn check_roles(layers: Layers<'_>) -> Result<(), Conflict> {
     if roles.is_empty() || roles.iter().any(|role| role == "broker") {
         return Ok(());
     }
-    Err(conflict(
-        "process.roles",
-        &format!(
-            "controller-only nodes are not supported: the broker manages the metadata itself. {}",
-            super::unsupported::SEVERAL_BROKERS
-        ),
-    ))
+    let reason = format!(
+        "controller-only nodes are not supported: the broker manages the metadata itself. {}",
+        super::unsupported::SEVERAL_BROKERS
+    );
+    Err(Conflict::new("process.roles", reason))
 }
 
 const NODE_ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
@@ -339,7 +337,7 @@ fn node_id(layers: Layers<'_>) -> Result<BrokerId, Conflict> {
         (UNSET, UNSET) => Ok(BrokerId::new(1)),
         (UNSET, id) | (id, UNSET) => Ok(BrokerId::new(id)),
         (node, broker) if node == broker => Ok(BrokerId::new(node)),
-        _ => Err(conflict(
+        _ => Err(Conflict::new(
             "broker.id",
             "`node.id` and `broker.id` must be set to the same value. `broker.id` is deprecated, please use `node.id` instead.",
         )),
@@ -364,22 +362,19 @@ pub(crate) fn http_address(
     key: &'static str,
 ) -> Result<Option<String>, Conflict> {
     let Some(address) = layers.text(key) else { return Ok(None) };
-    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-    match port {
-        Some(_) => Ok(Some(address)),
-        None => Err(conflict(
-            key,
-            &format!(
-                "`{address}` is not an address; expected host:port, such as 127.0.0.1:9644, or :port"
-            ),
-        )),
+    if address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()) {
+        return Ok(Some(address));
     }
+    let reason = format!(
+        "`{address}` is not an address; expected host:port, such as 127.0.0.1:9644, or :port"
+    );
+    Err(Conflict::new(key, reason))
 }
 
 fn replication_factor(layers: Layers<'_>) -> Result<i16, Conflict> {
     const KEY: &str = "default.replication.factor";
     i16::try_from(layers.number(KEY))
-        .map_err(|_| conflict(KEY, "the value is outside the range of a 16-bit integer"))
+        .map_err(|_| Conflict::new(KEY, "the value is outside the range of a 16-bit integer"))
 }
 
 /// The blocking pool gets one thread per this many bytes of memory budget. That is about twice what
@@ -420,20 +415,16 @@ fn validation(layers: Layers<'_>) -> Validation {
 fn topic_defaults(layers: Layers<'_>) -> Result<TopicSettings, Conflict> {
     let settings = TopicSettings::resolve(layers, &Overrides::new());
     if settings.retention_ms == 0 {
-        return Err(conflict(
+        return Err(Conflict::new(
             "log.retention.ms",
             "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
         ));
     }
     if settings.min_compaction_lag_ms > settings.max_compaction_lag_ms {
-        return Err(conflict(
+        return Err(Conflict::new(
             "log.cleaner.min.compaction.lag.ms",
             "it exceeds log.cleaner.max.compaction.lag.ms, so no topic could be created",
         ));
     }
     Ok(settings)
-}
-
-fn conflict(key: &'static str, reason: &str) -> Conflict {
-    Conflict { key, reason: reason.to_owned() }
 }

@@ -119,7 +119,7 @@ fn millis(layers: Layers<'_>, name: &str) -> Duration {
 
 pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     let endpoints = layers.list(ETCD);
-    let conflict = |key, reason: &str| Err(Conflict { key, reason: reason.to_owned() });
+    let conflict = |key, reason: &str| Err(Conflict::new(key, reason));
     if endpoints.is_empty() {
         return Ok(());
     }

@@ -154,8 +154,7 @@ pub fn reject_delivery_change(before: &Overrides, after: &Overrides) -> Result<(
         name.starts_with(DELIVERY_PREFIX) && before.get(*name) != Some(value)
     };
     let Some((name, value)) = after.iter().find(is_new) else { return Ok(()) };
-    let reason = "Internal topics cannot be delay or schedule topics".to_owned();
-    Err(InvalidValue::Value { name: name.clone(), value: value.clone(), reason })
+    Err(InvalidValue::new(name, value, "Internal topics cannot be delay or schedule topics"))
 }
 
 /// Rejects a replacement of all configs that leaves out one on which stored records depend. A tool
@@ -168,12 +167,7 @@ pub fn reject_omitted_delivery(before: &Overrides, after: &Overrides) -> Result<
         if before.contains_key(name) && !after.contains_key(name) {
             let reason = "AlterConfigs unsets the configs that it leaves out, and pending records \
                           depend on this one. Include it, or use IncrementalAlterConfigs";
-            let value = "null".to_owned();
-            return Err(InvalidValue::Value {
-                name: name.to_owned(),
-                value,
-                reason: reason.into(),
-            });
+            return Err(InvalidValue::new(name, "null", reason));
         }
     }
     Ok(())
@@ -184,7 +178,7 @@ pub fn reject_omitted_delivery(before: &Overrides, after: &Overrides) -> Result<
 pub(crate) fn validate_delivery(overrides: &Overrides) -> Result<(), InvalidValue> {
     let invalid = |name: &str, reason: &str| {
         let value = overrides.get(name).cloned().unwrap_or_default();
-        Err(InvalidValue::Value { name: name.to_owned(), value, reason: reason.to_owned() })
+        Err(InvalidValue::new(name, value, reason))
     };
     let has =
         |name: &str, part: &str| overrides.get(name).is_some_and(|value| value.contains(part));

@@ -91,21 +91,24 @@ pub(crate) fn resolve(
     layers: Layers<'_>,
     host_name: &dyn Fn() -> String,
 ) -> Result<Vec<Listener>, Conflict> {
-    let controllers = upper_case(layers.list("controller.listener.names"));
+    let controllers = layers.list("controller.listener.names");
+    let is_for_clients = |endpoint: &Endpoint| {
+        !controllers.iter().any(|name| name.eq_ignore_ascii_case(&endpoint.name))
+    };
     let bound = endpoints("listeners", &layers.list("listeners"))?;
     check_unique_names("listeners", &bound)?;
     check_unique_ports(&bound)?;
     let advertised = endpoints("advertised.listeners", &layers.list("advertised.listeners"))?;
     check_unique_names("advertised.listeners", &advertised)?;
-    check_protocols(layers, bound.iter().filter(|e| !controllers.contains(&e.name)))?;
+    check_protocols(layers, bound.iter().filter(|endpoint| is_for_clients(endpoint)))?;
     check_advertised(&bound, &advertised)?;
     let listeners: Vec<Listener> = bound
         .into_iter()
-        .filter(|endpoint| !controllers.contains(&endpoint.name))
+        .filter(is_for_clients)
         .map(|endpoint| listener(endpoint, &advertised, host_name))
         .collect();
     if listeners.is_empty() {
-        return Err(conflict(
+        return Err(Conflict::new(
             "listeners",
             "all listeners are controller listeners (controller.listener.names); a broker needs one for clients",
         ));
@@ -144,15 +147,12 @@ pub(crate) fn host_and_port(text: &str) -> Option<(String, u16)> {
 }
 
 fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, Conflict> {
-    let parse = |text: &String| {
-        endpoint(text).ok_or_else(|| {
-            conflict(
-                key,
-                &format!("Unable to parse {text} to a broker endpoint; expected NAME://host:port"),
-            )
-        })
+    let invalid = |text| {
+        let reason =
+            format!("Unable to parse {text} to a broker endpoint; expected NAME://host:port");
+        Conflict::new(key, reason)
     };
-    list.iter().map(parse).collect()
+    list.iter().map(|text| endpoint(text).ok_or_else(|| invalid(text))).collect()
 }
 
 /// Parses `NAME://host:port`, `NAME://:port` or `NAME://[v6]:port`.
@@ -174,15 +174,10 @@ fn endpoint(text: &str) -> Option<Endpoint> {
 }
 
 fn check_unique_names(key: &'static str, endpoints: &[Endpoint]) -> Result<(), Conflict> {
-    for (index, endpoint) in endpoints.iter().enumerate() {
-        if endpoints[..index].iter().any(|other| other.name == endpoint.name) {
-            return Err(conflict(
-                key,
-                &format!(
-                    "Each listener must have a different name; {} appears twice",
-                    endpoint.name
-                ),
-            ));
+    for (index, Endpoint { name, .. }) in endpoints.iter().enumerate() {
+        if endpoints[..index].iter().any(|other| other.name == *name) {
+            let reason = format!("Each listener must have a different name; {name} appears twice");
+            return Err(Conflict::new(key, reason));
         }
     }
     Ok(())
@@ -190,19 +185,13 @@ fn check_unique_names(key: &'static str, endpoints: &[Endpoint]) -> Result<(), C
 
 /// Ports must be unique, except that an IPv4 and an IPv6 listener may share one.
 fn check_unique_ports(endpoints: &[Endpoint]) -> Result<(), Conflict> {
-    for (index, endpoint) in endpoints.iter().enumerate().filter(|(_, endpoint)| endpoint.port != 0)
-    {
-        let clash = |other: &&Endpoint| {
-            other.port == endpoint.port && is_v6(&other.host) == is_v6(&endpoint.host)
-        };
-        if endpoints[..index].iter().find(clash).is_some() {
-            return Err(conflict(
-                "listeners",
-                &format!(
-                    "Each listener must have a different port; {} appears twice",
-                    endpoint.port
-                ),
-            ));
+    for (index, Endpoint { host, port, .. }) in endpoints.iter().enumerate() {
+        let mut earlier = endpoints[..index].iter();
+        if *port != 0
+            && earlier.any(|other| other.port == *port && is_v6(&other.host) == is_v6(host))
+        {
+            let reason = format!("Each listener must have a different port; {port} appears twice");
+            return Err(Conflict::new("listeners", reason));
         }
     }
     Ok(())
@@ -219,9 +208,9 @@ fn check_protocols<'a>(
     let map = protocol_map(layers)?;
     match endpoints.find(|endpoint| find(&map, &endpoint.name).is_none()) {
         None => Ok(()),
-        Some(Endpoint { name, .. }) => Err(conflict(
+        Some(Endpoint { name, .. }) => Err(Conflict::new(
             "listeners",
-            &format!(
+            format!(
                 "No security protocol defined for listener {name} in listener.security.protocol.map"
             ),
         )),
@@ -238,17 +227,15 @@ fn protocol_map(layers: Layers<'_>) -> Result<Vec<(String, SecurityProtocol)>, C
     let mut map = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let Some((name, protocol)) = entry.rsplit_once(':') else {
-            return Err(conflict(KEY, &format!("`{entry}` is not a NAME:PROTOCOL pair")));
+            return Err(Conflict::new(KEY, format!("`{entry}` is not a NAME:PROTOCOL pair")));
         };
         let protocol = protocol.trim().to_ascii_uppercase();
         let Some(protocol) = SecurityProtocol::named(&protocol) else {
-            return Err(conflict(
-                KEY,
-                &format!(
-                    "Invalid security protocol `{protocol}`; expected one of {}",
-                    SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ")
-                ),
-            ));
+            let reason = format!(
+                "Invalid security protocol `{protocol}`; expected one of {}",
+                SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ")
+            );
+            return Err(Conflict::new(KEY, reason));
         };
         map.push((name.trim().to_ascii_uppercase(), protocol));
     }
@@ -259,28 +246,16 @@ fn check_advertised(bound: &[Endpoint], advertised: &[Endpoint]) -> Result<(), C
     const KEY: &str = "advertised.listeners";
     for endpoint in advertised {
         if matches!(endpoint.host.as_str(), "0.0.0.0" | "::") {
-            return Err(conflict(
-                KEY,
-                &format!(
-                    "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address.",
-                    endpoint.host
-                ),
-            ));
+            let reason = format!(
+                "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address.",
+                endpoint.host
+            );
+            return Err(Conflict::new(KEY, reason));
         }
         if !bound.iter().any(|listener| listener.name == endpoint.name) {
-            return Err(conflict(
-                KEY,
-                &format!("{} is advertised but not one of the listeners", endpoint.name),
-            ));
+            let reason = format!("{} is advertised but not one of the listeners", endpoint.name);
+            return Err(Conflict::new(KEY, reason));
         }
     }
     Ok(())
-}
-
-fn upper_case(names: Vec<String>) -> Vec<String> {
-    names.into_iter().map(|name| name.to_ascii_uppercase()).collect()
-}
-
-fn conflict(key: &'static str, reason: &str) -> Conflict {
-    Conflict { key, reason: reason.to_owned() }
 }

@@ -177,11 +177,8 @@ pub fn reject_state_change(before: &Overrides, after: &Overrides) -> Result<(), 
     let Some(name) = names.find(|name| before.get(*name) != after.get(*name)) else {
         return Ok(());
     };
-    Err(InvalidValue::Value {
-        name: name.clone(),
-        value: after.get(name).cloned().unwrap_or_default(),
-        reason: "Only the broker sets it; see `highwater mirror`".to_owned(),
-    })
+    let value = after.get(name).cloned().unwrap_or_default();
+    Err(InvalidValue::new(name, value, "Only the broker sets it; see `highwater mirror`"))
 }
 
 impl BrokerSettings {

@@ -17,7 +17,7 @@ pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     let has_log_dirs = layers.statics.get("log.dirs").is_some();
     for key in KEYS.into_iter().filter(|key| *key != "log.dir" || !has_log_dirs) {
         if let Some(reason) = paths(layers, key).iter().find_map(|path| rejection_reason(path)) {
-            return Err(Conflict { key, reason: reason.to_owned() });
+            return Err(Conflict::new(key, reason));
         }
     }
     Ok(())

@@ -41,11 +41,10 @@ pub(crate) fn require_registry(
     overrides: &Overrides,
 ) -> Result<(), InvalidValue> {
     match [KEY, VALUE].into_iter().find(|name| requirement(overrides, name).is_some()) {
-        Some(name) if layers.text(LISTEN).is_none() => Err(InvalidValue::Value {
-            name: name.to_owned(),
-            value: overrides[name].clone(),
-            reason: format!("The schema registry is disabled, because {LISTEN} is not set"),
-        }),
+        Some(name) if layers.text(LISTEN).is_none() => {
+            let reason = format!("The schema registry is disabled, because {LISTEN} is not set");
+            Err(InvalidValue::new(name, &overrides[name], reason))
+        }
         _ => Ok(()),
     }
 }

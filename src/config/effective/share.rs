@@ -176,11 +176,8 @@ pub(crate) fn check_dead_letter_override(
 ) -> Result<(), InvalidValue> {
     let settings = Lookup::group(layers, overrides).dead_letters();
     let Some(topic) = settings.and_then(|settings| settings.topic) else { return Ok(()) };
-    check_dead_letter_name(layers, &topic).map_err(|reason| InvalidValue::Value {
-        name: DEAD_LETTER_TOPIC.to_owned(),
-        value: topic,
-        reason,
-    })
+    check_dead_letter_name(layers, &topic)
+        .map_err(|reason| InvalidValue::new(DEAD_LETTER_TOPIC, topic, reason))
 }
 
 impl Lookup<'_> {

@@ -112,7 +112,7 @@ pub(crate) fn check_store(layers: Layers<'_>) -> Result<(), Conflict> {
         Some(Ok(_)) if !cfg!(feature = "store") => NO_CLIENT,
         Some(Ok(_)) | None => return Ok(()),
     };
-    Err(Conflict { key: STORE, reason: reason.to_owned() })
+    Err(Conflict::new(STORE, reason))
 }
 
 pub const NO_CLIENT: &str = "this build has no object store client; build with --features store";
@@ -200,10 +200,14 @@ pub(crate) fn validate_tiered(
              `retention.{unit}` must be set to the identical value because there will be no more \
              logs copied to the remote storage."
         );
-        return Err(invalid(COPY_DISABLE, true, reason));
+        return Err(InvalidValue::new(COPY_DISABLE, true, reason));
     }
     if TopicSettings::resolve(layers, overrides).cleanup_policy.compact {
-        return Err(invalid(COPY_DISABLE, true, "The compaction of a tiered topic needs uploads"));
+        return Err(InvalidValue::new(
+            COPY_DISABLE,
+            true,
+            "The compaction of a tiered topic needs uploads",
+        ));
     }
     Ok(())
 }
@@ -215,7 +219,11 @@ pub fn validate_tiering_change(
     is_internal: bool,
 ) -> Result<(), InvalidValue> {
     if is_tiered(after) && is_internal {
-        return Err(invalid(REMOTE_STORAGE_ENABLE, true, "Internal topics cannot be tiered"));
+        return Err(InvalidValue::new(
+            REMOTE_STORAGE_ENABLE,
+            true,
+            "Internal topics cannot be tiered",
+        ));
     }
     if is_tiered(before) && !is_tiered(after) && !is_true(after, DELETE_ON_DISABLE) {
         let reason = "It is invalid to disable remote storage without deleting remote data. If you \
@@ -224,7 +232,7 @@ pub fn validate_tiering_change(
             remote storage and delete all remote data, please set \
             `remote.storage.enable=false,remote.log.delete.on.disable=true`. To make all records \
             local, stop the broker and run `highwater tier recall`.";
-        return Err(invalid(REMOTE_STORAGE_ENABLE, false, reason));
+        return Err(InvalidValue::new(REMOTE_STORAGE_ENABLE, false, reason));
     }
     Ok(())
 }
@@ -263,7 +271,7 @@ impl Limits {
             }
             _ => return Ok(()),
         };
-        Err(invalid(&format!("local.retention.{unit}"), local, reason))
+        Err(InvalidValue::new(&format!("local.retention.{unit}"), local, reason))
     }
 
     fn check_copy_lag(&self) -> Result<(), InvalidValue> {
@@ -274,14 +282,6 @@ impl Limits {
         }
         let reason =
             format!("Value must not exceed local.retention.{unit} (effective value: {local})");
-        Err(invalid(&format!("remote.copy.lag.{unit}"), self.lag, reason))
-    }
-}
-
-fn invalid(name: &str, value: impl ToString, reason: impl ToString) -> InvalidValue {
-    InvalidValue::Value {
-        name: name.to_owned(),
-        value: value.to_string(),
-        reason: reason.to_string(),
+        Err(InvalidValue::new(&format!("remote.copy.lag.{unit}"), self.lag, reason))
     }
 }

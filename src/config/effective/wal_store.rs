@@ -59,7 +59,7 @@ impl BrokerSettings {
 }
 
 pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
-    let conflict = |key, reason: &str| Err(Conflict { key, reason: reason.to_owned() });
+    let conflict = |key, reason: &str| Err(Conflict::new(key, reason));
     let url = match layers.text(WAL_STORE).map(|text| text.parse()).transpose() {
         Ok(url) => url,
         Err(reason) => return conflict(WAL_STORE, reason),

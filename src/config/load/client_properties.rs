@@ -4,11 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::environment::defaults_of_variables;
-use super::providers::{Providers, is_provider_key};
+use super::providers::{PROVIDERS, Providers, is_provider_key};
 use super::sources::{Assignment, SetBy};
 use crate::layers::Origin;
-
-const PROVIDERS: &str = "config.providers";
 
 /// The names that librdkafka and Confluent's tools use, each with the name that is looked up.
 const SYNONYMS: [(&str, &str); 6] = [

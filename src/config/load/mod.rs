@@ -220,9 +220,7 @@ impl Loader<'_> {
              accept records as a separate cluster. If this is the only node, remove the setting. \
              {SEVERAL_BROKERS}"
         );
-        let key = ZOOKEEPER_CONNECT.to_owned();
-        let problem = Problem { origin: Some(origin), key, reason, accepted: String::new() };
-        Err(LoadError { problems: vec![problem] })
+        Err(LoadError { problems: vec![Problem::new(Some(origin), ZOOKEEPER_CONNECT, reason)] })
     }
 
     /// Reports a conflict, unless its key already has an invalid value.
@@ -235,12 +233,7 @@ impl Loader<'_> {
             reason = reason.replace(part, "[hidden]");
         }
         let origin = self.values.get(key).map(|given| given.origin.clone());
-        self.findings.problems.push(Problem {
-            origin,
-            key: key.to_owned(),
-            reason,
-            accepted: String::new(),
-        });
+        self.findings.problems.push(Problem::new(origin, key, reason));
     }
 }
 

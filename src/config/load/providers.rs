@@ -15,7 +15,7 @@ use super::sources::{Assignment, FILE_BYTES_MAX};
 use crate::properties;
 
 /// The setting that lists the providers; their classes and parameters are keys below it.
-const PROVIDERS: &str = "config.providers";
+pub(super) const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// The maximum length of a value after its placeholders are replaced.

@@ -12,8 +12,7 @@ use crate::effective::listeners;
 use crate::effective::unsupported::{host_of, is_loopback};
 use crate::findings::{Findings, Note};
 use crate::layers::Origin;
-use crate::properties;
-use crate::properties::{Entry, InvalidProperty};
+use crate::properties::{self, Entry, InvalidProperty};
 use crate::text::EncodingError;
 
 /// The size limit for a properties file and for a file read by a config provider.
@@ -227,16 +226,11 @@ impl Merge<'_> {
         key: &str,
         text: &str,
         origin: Origin,
-        author: SetBy,
+        set_by: SetBy,
     ) -> Option<Assignment> {
         let text = properties::trim(text).to_owned();
-        let assignment = Assignment {
-            key: key.to_owned(),
-            text,
-            origin,
-            set_by: author,
-            has_dropped_backslash: false,
-        };
+        let assignment =
+            Assignment { key: key.to_owned(), text, origin, set_by, has_dropped_backslash: false };
         self.count += 1;
         let replaced = self.by_key.insert(key.to_owned(), (self.count, assignment));
         replaced.map(|(_, replaced)| replaced)

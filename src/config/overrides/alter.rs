@@ -61,5 +61,6 @@ fn list(
 fn split(entries: &str) -> impl Iterator<Item = String> {
     let kept = entries.trim_end_matches(',');
     let has_only_commas = kept.is_empty() && !entries.is_empty();
-    kept.split(',').filter(move |_| !has_only_commas).map(|entry| trim_value(entry).to_owned())
+    let parts = (!has_only_commas).then(|| kept.split(','));
+    parts.into_iter().flatten().map(|entry| trim_value(entry).to_owned())
 }

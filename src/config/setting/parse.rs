@@ -99,7 +99,7 @@ impl Setting {
 
     pub(crate) fn invalid(&self, value: &str, reason: String) -> InvalidValue {
         let value = if self.is_sensitive() { "[hidden]" } else { value };
-        InvalidValue::Value { name: self.name.to_owned(), value: value.to_owned(), reason }
+        InvalidValue::new(self.name, value, reason)
     }
 }
 

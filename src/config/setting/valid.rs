@@ -84,7 +84,7 @@ impl Valid {
             {
                 Err(format!("Value must be between {min} and {max} or equal to {or}").into())
             }
-            (Self::Ratio(min, max), Value::Double(d)) => Ok(within_ratio(*d, min, max)?),
+            (Self::Ratio(min, max), Value::Double(d)) => Ok(within(*d, min, max)?),
             (Self::OneOf(texts), Value::Text(text)) if !texts.contains(&text.as_str()) => {
                 Err(format!("String must be one of: {}", texts.join(", ")).into())
             }
@@ -102,18 +102,8 @@ impl Valid {
     }
 }
 
-fn within(number: i64, min: i64, max: i64) -> Result<(), String> {
-    if number < min {
-        return Err(format!("Value must be at least {min}"));
-    }
-    if number > max {
-        return Err(format!("Value must be no more than {max}"));
-    }
-    Ok(())
-}
-
 /// NaN passes, as in Kafka.
-fn within_ratio(number: f64, min: f64, max: f64) -> Result<(), String> {
+fn within<T: PartialOrd + fmt::Display>(number: T, min: T, max: T) -> Result<(), String> {
     if number < min {
         return Err(format!("Value must be at least {min}"));
     }

@@ -33,6 +33,12 @@ pub enum InvalidValue {
     EmptyList { name: String },
 }
 
+impl InvalidValue {
+    pub(crate) fn new(name: &str, value: impl ToString, reason: impl Into<String>) -> Self {
+        Self::Value { name: name.to_owned(), value: value.to_string(), reason: reason.into() }
+    }
+}
+
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
