@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::listener_keys::ListenerKey;
 use super::setting::value::Value;
@@ -212,6 +213,11 @@ impl<'a> Layers<'a> {
     /// Returns a count or size, which must have a default. A negative value counts as zero.
     pub fn size(self, name: &str) -> usize {
         usize::try_from(self.number(name).max(0)).unwrap_or(usize::MAX)
+    }
+
+    /// Returns a duration, which must have a default. A negative value counts as zero.
+    pub(super) fn millis(self, name: &str) -> Duration {
+        Duration::from_millis(u64::try_from(self.number(name)).unwrap_or(0))
     }
 
     /// Returns a `double` setting, which must have a default.

@@ -25,7 +25,10 @@ pub mod table;
 mod tests;
 mod text;
 
-pub use describe::describe_client_metrics;
+pub use describe::{
+    DescribedConfig, Synonym, describe_broker, describe_client_metrics, describe_cluster_default,
+    describe_group, describe_topic, status_text,
+};
 pub use effective::authorizer::{ALLOW_UNENFORCED_ACLS, STANDARD_AUTHORIZER};
 pub use effective::broker::{BrokerSettings, UNLIMITED_CREATION_RATE, Validation};
 pub use effective::cleaner::CleanerSettings;
@@ -36,7 +39,6 @@ pub use effective::delivery::{
     reject_delivery_change, reject_omitted_delivery,
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
-pub use effective::mirror;
 pub use effective::quota_windows::QuotaWindows;
 pub use effective::schema_validation::{SchemaRequirement, SchemaValidation};
 pub use effective::tiering::{
@@ -46,48 +48,36 @@ pub use effective::tiering::{
 pub use effective::topic::{
     CleanupPolicy, Codec, Durability, TargetCodec, TimestampType, TopicSettings,
 };
-pub use effective::unsupported::ineffective_overrides;
+pub use effective::unsupported::{SEVERAL_BROKERS, host_of, ineffective_overrides, is_loopback};
 pub use effective::wal_store::{PostgresUrl, SslMode, WAL_STORE, WalStoreSettings, WalStoreUrl};
-pub use effective::{gateway, schema_registry, share, streams};
+pub use effective::{gateway, mirror, schema_registry, share, streams};
 pub use findings::{Note, Problem};
-pub use layers::{Origin, StaticValue, StaticValues};
+pub use layers::{Layers, Origin, Overrides, Source, StaticValue, StaticValues};
 pub use listener_keys::ListenerKey;
 pub use load::client_properties::{
     jaas_file_of, merge_client_synonyms, resolve_client_placeholders,
 };
+pub use load::environment::setting_of_variable;
 pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
-pub use load::{LoadError, Loaded, load, load_with_host_name};
-pub use overrides::broker::{validate_effective_settings, validate_tls_changes};
-pub use setting::trim_value;
+pub use load::{LoadError, Loaded, accepted, load, load_with_host_name, similar};
+pub use overrides::alter::{ListChangeError, append, subtract};
+pub use overrides::broker::{
+    BrokerScope, InvalidBrokerOverride, reject_restart_only, validate_broker_overrides,
+    validate_changes, validate_effective_settings, validate_tls_changes,
+};
+pub use overrides::group::{
+    InvalidGroupOverride, advice_for_group_range, validate_group_overrides,
+};
+pub use overrides::topic::{InvalidOverride, validate_topic_overrides};
+pub use page::settings_page;
+pub use properties::{
+    InvalidProperty, Property, parse as parse_properties, parse_strict as parse_strict_properties,
+    unescape_value,
+};
 pub use setting::units::{parse_bytes, parse_duration, parse_millis, without_unit};
-pub use setting::value::Value;
+pub use setting::valid::Valid;
+pub use setting::value::{InvalidValue, Value};
+pub use setting::{Importance, Kind, Scope, Setting, Status, Update, trim_value};
 pub use text::{
     EncodingError, UNDECODED, decode_commented_text, decode_text, decode_text_lossy, read_text_file,
-};
-
-pub use self::{
-    describe::{
-        DescribedConfig, Synonym, describe_broker, describe_cluster_default, describe_group,
-        describe_topic, status_text,
-    },
-    effective::unsupported::{SEVERAL_BROKERS, host_of, is_loopback},
-    layers::{Layers, Overrides, Source},
-    load::{accepted, environment::setting_of_variable, similar},
-    overrides::{
-        alter::{ListChangeError, append, subtract},
-        broker::{
-            BrokerScope, InvalidBrokerOverride, reject_restart_only, validate_broker_overrides,
-            validate_changes,
-        },
-        group::{InvalidGroupOverride, advice_for_group_range, validate_group_overrides},
-        topic::{InvalidOverride, validate_topic_overrides},
-    },
-    page::settings_page,
-    properties::{
-        InvalidProperty, Property, parse as parse_properties,
-        parse_strict as parse_strict_properties, unescape_value,
-    },
-    setting::{
-        Importance, Kind, Scope, Setting, Status, Update, valid::Valid, value::InvalidValue,
-    },
 };

@@ -2,7 +2,7 @@
 
 use super::broker::BrokerSettings;
 use crate::findings::{Conflict, Findings};
-use crate::layers::{Layers, Overrides, StaticValues};
+use crate::layers::{Layers, StaticValues};
 use crate::table;
 
 /// The setting by which an operator accepts that every client may do everything.
@@ -29,21 +29,16 @@ const REJECTED_CLASSES: [&str; 4] = [
 
 impl BrokerSettings {
     pub fn enforces_acls(&self) -> bool {
-        self.with_statics(is_enforced)
+        is_enforced(self.static_layers())
     }
 
     /// The unparsed value of `super.users`.
     pub fn super_users(&self) -> String {
-        self.with_statics(|layers| layers.text("super.users").unwrap_or_default())
+        self.static_layers().text("super.users").unwrap_or_default()
     }
 
     pub fn allows_everyone_if_no_acl(&self) -> bool {
-        self.with_statics(|layers| layers.flag("allow.everyone.if.no.acl.found"))
-    }
-
-    fn with_statics<T>(&self, read: impl FnOnce(Layers<'_>) -> T) -> T {
-        let none = Overrides::new();
-        read(self.layers(&none, &none))
+        self.static_layers().flag("allow.everyone.if.no.acl.found")
     }
 }
 

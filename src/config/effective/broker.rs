@@ -132,14 +132,10 @@ impl BrokerSettings {
                 .size("max.incremental.fetch.session.cache.slots"),
             producer_id_expiration_ms: layers.number("producer.id.expiration.ms"),
             transaction_partition_verification_enable: layers.flag(PARTITION_VERIFICATION),
-            add_partitions_to_txn_retry_backoff: millis(
-                layers,
-                "add.partitions.to.txn.retry.backoff.ms",
-            ),
-            add_partitions_to_txn_retry_backoff_max: millis(
-                layers,
-                "add.partitions.to.txn.retry.backoff.max.ms",
-            ),
+            add_partitions_to_txn_retry_backoff: layers
+                .millis("add.partitions.to.txn.retry.backoff.ms"),
+            add_partitions_to_txn_retry_backoff_max: layers
+                .millis("add.partitions.to.txn.retry.backoff.max.ms"),
             log_retention_check_interval_ms: layers.number("log.retention.check.interval.ms"),
             log_flush_offset_checkpoint_interval_ms: layers
                 .number("log.flush.offset.checkpoint.interval.ms"),
@@ -160,57 +156,62 @@ impl BrokerSettings {
         Layers { broker, cluster, statics: &self.statics }
     }
 
+    /// The layers of the settings that cannot change while the broker runs.
+    pub(super) fn static_layers(&self) -> Layers<'_> {
+        Layers::from_statics(&self.statics)
+    }
+
     /// Whether the operator accepts that ACLs are not enforced.
     pub fn allows_unenforced_acls(&self) -> bool {
-        Layers::from_statics(&self.statics).flag(authorizer::ALLOW_UNENFORCED_ACLS)
+        self.static_layers().flag(authorizer::ALLOW_UNENFORCED_ACLS)
     }
 
     /// Whether the API versions that Kafka 4 removed (KIP-896) are served.
     pub fn serves_removed_versions(&self) -> bool {
-        Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
+        self.static_layers().flag("highwater.legacy.api.versions")
     }
 
     /// The release of Kafka whose API versions are advertised, if they are restricted.
     pub fn advertised_release(&self) -> Option<String> {
-        Layers::from_statics(&self.statics).text("highwater.advertised.release")
+        self.static_layers().text("highwater.advertised.release")
     }
 
     /// Whether a replication factor above the number of brokers is lowered instead of refused.
     pub fn caps_replication_factor(&self) -> bool {
-        Layers::from_statics(&self.statics).flag(table::REPLICATION_FACTOR_CAP)
+        self.static_layers().flag(table::REPLICATION_FACTOR_CAP)
     }
 
     /// Whether InitProducerId version 6 is served.
     pub fn serves_unstable_versions(&self) -> bool {
-        Layers::from_statics(&self.statics).flag(table::UNSTABLE_VERSIONS)
+        self.static_layers().flag(table::UNSTABLE_VERSIONS)
     }
 
     /// Whether producers may take part in a two-phase commit (KIP-939).
     pub fn allows_two_phase_commit(&self) -> bool {
-        Layers::from_statics(&self.statics).flag(table::TWO_PHASE_COMMIT)
+        self.static_layers().flag(table::TWO_PHASE_COMMIT)
     }
 
     /// The longest that a transaction can stay open while its coordinator runs.
     pub fn transaction_ms_max(&self) -> i64 {
         match self.allows_two_phase_commit() {
             true => i64::MAX,
-            false => Layers::from_statics(&self.statics).number("transaction.max.timeout.ms"),
+            false => self.static_layers().number("transaction.max.timeout.ms"),
         }
     }
 
     /// The size of the largest payload that a client may push.
     pub fn telemetry_bytes_max(&self) -> usize {
-        Layers::from_statics(&self.statics).size("telemetry.max.bytes")
+        self.static_layers().size("telemetry.max.bytes")
     }
 
     /// The number of series that all clients together may have.
     pub fn client_series_max(&self) -> usize {
-        Layers::from_statics(&self.statics).size("highwater.metrics.client.series.max")
+        self.static_layers().size("highwater.metrics.client.series.max")
     }
 
     /// The free space that producers must leave in each log directory.
     pub fn disk_floor_bytes(&self) -> u64 {
-        Layers::from_statics(&self.statics).number("highwater.disk.floor.bytes").unsigned_abs()
+        self.static_layers().number("highwater.disk.floor.bytes").unsigned_abs()
     }
 
     /// The size of the write-ahead journal of each log directory; 0 for none.
@@ -218,40 +219,39 @@ impl BrokerSettings {
         if self.etcd().is_some() {
             return 0;
         }
-        Layers::from_statics(&self.statics).number("highwater.journal.bytes").unsigned_abs()
+        self.static_layers().number("highwater.journal.bytes").unsigned_abs()
     }
 
     /// The directory of periodic backups, if the broker watches one.
     pub fn backup_dir(&self) -> Option<PathBuf> {
-        Layers::from_statics(&self.statics).text("highwater.backup.dir").map(PathBuf::from)
+        self.static_layers().text("highwater.backup.dir").map(PathBuf::from)
     }
 
     /// The ids of the log directories that the operator has given up.
     pub fn lost_directory_ids(&self) -> Vec<String> {
-        Layers::from_statics(&self.statics).list("highwater.lost.directory.ids")
+        self.static_layers().list("highwater.lost.directory.ids")
     }
 
     /// The size of the largest batch that is journaled.
     pub fn journal_batch_bytes_max(&self) -> usize {
-        Layers::from_statics(&self.statics).size("highwater.journal.batch.max.bytes")
+        self.static_layers().size("highwater.journal.batch.max.bytes")
     }
 
     /// Returns the security protocol of `listener`. One that was not loaded from a configuration
     /// may be missing from the protocol map, and is plaintext.
     pub fn security_protocol(&self, listener: &Listener) -> SecurityProtocol {
-        SecurityProtocol::of_listener(Layers::from_statics(&self.statics), &listener.name)
+        SecurityProtocol::of_listener(self.static_layers(), &listener.name)
             .unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// How long a client of a secured listener may take to authenticate.
     pub fn authentication_timeout(&self) -> Duration {
-        millis(Layers::from_statics(&self.statics), "highwater.authentication.timeout.ms")
+        self.static_layers().millis("highwater.authentication.timeout.ms")
     }
 
     /// How often the key and trust stores are checked for changes; `None` for never.
     pub fn tls_reload_interval(&self) -> Option<Duration> {
-        let layers = Layers::from_statics(&self.statics);
-        Some(millis(layers, "highwater.ssl.reload.interval.ms"))
+        Some(self.static_layers().millis("highwater.ssl.reload.interval.ms"))
             .filter(|interval| !interval.is_zero())
     }
 
@@ -292,10 +292,6 @@ impl BrokerSettings {
             ..self.clone()
         }
     }
-}
-
-fn millis(layers: Layers<'_>, name: &str) -> Duration {
-    Duration::from_millis(u64::try_from(layers.number(name)).unwrap_or(0))
 }
 
 /// Runs the checks that involve several settings.

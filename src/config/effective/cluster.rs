@@ -50,7 +50,7 @@ pub struct WalSettings {
 impl BrokerSettings {
     /// `None` unless the broker belongs to a cluster.
     pub fn etcd(&self) -> Option<EtcdSettings> {
-        let layers = Layers::from_statics(&self.statics);
+        let layers = self.static_layers();
         let trimmed = |text: &String| text.trim().trim_end_matches('/').to_owned();
         let endpoints: Vec<_> = layers.list(ETCD).iter().map(trimmed).collect();
         (!endpoints.is_empty()).then(|| EtcdSettings {
@@ -59,7 +59,7 @@ impl BrokerSettings {
             login: layers.text(USERNAME).zip(layers.text(PASSWORD)),
             ca_file: layers.text("highwater.etcd.ca.file").map(PathBuf::from),
             certificate_file: layers.text("highwater.etcd.certificate.file").map(PathBuf::from),
-            lease: millis(layers, "highwater.etcd.lease.ms"),
+            lease: layers.millis("highwater.etcd.lease.ms"),
         })
     }
 
@@ -79,7 +79,7 @@ impl BrokerSettings {
 
     /// Where this broker listens for the other brokers. The advertised port is the bound one.
     pub fn peer_endpoint(&self) -> Listener {
-        let layers = Layers::from_statics(&self.statics);
+        let layers = self.static_layers();
         let name = layers.text("inter.broker.listener.name").unwrap_or_default();
         let named =
             self.listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name.trim()));
@@ -93,28 +93,23 @@ impl BrokerSettings {
     }
 
     pub fn has_controlled_shutdown(&self) -> bool {
-        Layers::from_statics(&self.statics).flag("controlled.shutdown.enable")
+        self.static_layers().flag("controlled.shutdown.enable")
     }
 
     /// `None` if leaders are not balanced by load.
     pub fn rebalance_interval(&self) -> Option<Duration> {
-        let layers = Layers::from_statics(&self.statics);
-        Some(millis(layers, "highwater.cluster.rebalance.interval.ms"))
+        Some(self.static_layers().millis("highwater.cluster.rebalance.interval.ms"))
             .filter(|time| !time.is_zero())
     }
 
     pub fn wal(&self) -> WalSettings {
-        let layers = Layers::from_statics(&self.statics);
+        let layers = self.static_layers();
         WalSettings {
-            interval: Some(millis(layers, "highwater.wal.interval.ms"))
+            interval: Some(layers.millis("highwater.wal.interval.ms"))
                 .filter(|interval| !interval.is_zero()),
             replay_bytes: layers.number("highwater.wal.replay.bytes").unsigned_abs(),
         }
     }
-}
-
-fn millis(layers: Layers<'_>, name: &str) -> Duration {
-    Duration::from_millis(layers.number(name).unsigned_abs())
 }
 
 pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {

@@ -19,7 +19,7 @@ pub const SECURITY_LISTENER: &str = "highwater.gateway.security.listener";
 impl BrokerSettings {
     /// The address of the gateway; `None` if it is disabled.
     pub fn gateway_listen(&self) -> Option<String> {
-        Layers::from_statics(&self.statics).text(LISTEN)
+        self.static_layers().text(LISTEN)
     }
 
     /// Replaces the configured address with the bound one, so that a restart keeps the port.

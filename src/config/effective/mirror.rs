@@ -184,12 +184,11 @@ pub fn reject_state_change(before: &Overrides, after: &Overrides) -> Result<(), 
 impl BrokerSettings {
     /// The file that describes the source of the mirror.
     pub fn mirror_config(&self) -> Option<PathBuf> {
-        let path = Layers::from_statics(&self.statics).text(MIRROR_CONFIG);
+        let path = self.static_layers().text(MIRROR_CONFIG);
         path.filter(|path| !path.is_empty()).map(PathBuf::from)
     }
 
     pub fn mirror_refresh_interval(&self) -> Duration {
-        let interval_ms = Layers::from_statics(&self.statics).number(REFRESH_INTERVAL);
-        Duration::from_millis(interval_ms.unsigned_abs())
+        self.static_layers().millis(REFRESH_INTERVAL)
     }
 }

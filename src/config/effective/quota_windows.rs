@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use super::broker::BrokerSettings;
-use crate::layers::Layers;
 
 /// The periods over which quotas are measured.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +18,7 @@ pub struct QuotaWindows {
 
 impl BrokerSettings {
     pub fn quota_windows(&self) -> QuotaWindows {
-        let layers = Layers::from_statics(&self.statics);
+        let layers = self.static_layers();
         let number = |name| layers.number(name).unsigned_abs();
         let count = number("quota.window.num");
         let size = number("quota.window.size.seconds");

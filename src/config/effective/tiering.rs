@@ -96,12 +96,12 @@ impl fmt::Display for StoreUrl {
 impl BrokerSettings {
     /// The object store; `None` if there is none.
     pub fn store_url(&self) -> Option<StoreUrl> {
-        Layers::from_statics(&self.statics).text(STORE)?.parse().ok()
+        self.static_layers().text(STORE)?.parse().ok()
     }
 
     /// The most disk space for downloaded blocks of remote segments.
     pub fn store_cache_bytes(&self) -> u64 {
-        Layers::from_statics(&self.statics).number("highwater.store.cache.bytes").unsigned_abs()
+        self.static_layers().number("highwater.store.cache.bytes").unsigned_abs()
     }
 }
 

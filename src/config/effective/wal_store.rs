@@ -49,7 +49,7 @@ pub enum SslMode {
 
 impl BrokerSettings {
     pub fn wal_store(&self) -> Option<WalStoreSettings> {
-        let layers = Layers::from_statics(&self.statics);
+        let layers = self.static_layers();
         Some(WalStoreSettings {
             url: layers.text(WAL_STORE)?.parse().ok()?,
             password: layers.text(PASSWORD),
