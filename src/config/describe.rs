@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::effective::delivery::{DELIVERY_PREFIX, Delivery};
-use super::effective::schema_validation::SCHEMA_VALIDATION_PREFIX;
+use super::effective::schema_registry::SCHEMA_VALIDATION_PREFIX;
 use super::layers::{Layers, Overrides, Source};
 use super::listener_keys::ListenerKey;
 use super::load::shown;

@@ -40,7 +40,7 @@ pub use effective::delivery::{
 };
 pub use effective::listeners::{Listener, SecurityProtocol};
 pub use effective::quota_windows::QuotaWindows;
-pub use effective::schema_validation::{SchemaRequirement, SchemaValidation};
+pub use effective::schema_registry::{SchemaRequirement, SchemaValidation};
 pub use effective::tiering::{
     NO_CLIENT, Provider, STORE, StoreUrl, Tiering, TieringLimits, is_tiered, is_tiering_config,
     validate_tiering_change,
@@ -60,7 +60,6 @@ pub use load::client_properties::{
 pub use load::environment::setting_of_variable;
 pub use load::sources::{FILE_BYTES_MAX, PropertiesFile, Sources};
 pub use load::{LoadError, Loaded, accepted, load, load_with_host_name, similar};
-pub use overrides::alter::{ListChangeError, append, subtract};
 pub use overrides::broker::{
     BrokerScope, InvalidBrokerOverride, reject_restart_only, validate_broker_overrides,
     validate_changes, validate_effective_settings, validate_tls_changes,
@@ -69,6 +68,7 @@ pub use overrides::group::{
     InvalidGroupOverride, advice_for_group_range, validate_group_overrides,
 };
 pub use overrides::topic::{InvalidOverride, validate_topic_overrides};
+pub use overrides::{ListChangeError, append, subtract};
 pub use page::settings_page;
 pub use properties::{
     InvalidProperty, Property, parse as parse_properties, parse_strict as parse_strict_properties,

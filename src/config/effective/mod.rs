@@ -13,7 +13,6 @@ pub mod mirror;
 pub(crate) mod paths;
 pub(crate) mod quota_windows;
 pub mod schema_registry;
-pub(crate) mod schema_validation;
 pub mod share;
 pub mod streams;
 pub(crate) mod tiering;

@@ -2,7 +2,7 @@
 //! `ControllerConfigurationValidator`).
 
 use crate::effective::delivery::validate_delivery;
-use crate::effective::schema_validation::require_registry;
+use crate::effective::schema_registry::require_registry;
 use crate::effective::tiering::{STORE, is_tiered, validate_tiered};
 use crate::effective::topic::TopicSettings;
 use crate::layers::{Layers, Overrides};

@@ -1,11 +1,10 @@
 //! The definition of a setting, and the macros that declare the rows of the table.
 
-mod parse;
 pub(crate) mod units;
 pub(crate) mod valid;
 pub(crate) mod value;
 
-pub use self::parse::trim_value;
+pub use self::value::trim_value;
 
 use self::valid::Valid;
 
