@@ -20,7 +20,6 @@ pub struct DescribedConfig {
     pub name: Cow<'static, str>,
     /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
-    /// Where the value comes from.
     pub source: Source,
     /// Changing it requires a restart.
     pub read_only: bool,
@@ -41,7 +40,6 @@ pub struct Synonym {
     pub name: Cow<'static, str>,
     /// The value; `None` for secrets.
     pub value: Option<String>,
-    /// Where it comes from.
     pub source: Source,
 }
 

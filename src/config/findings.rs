@@ -7,12 +7,9 @@ use super::layers::Origin;
 /// A remark about a configured setting that may not have the expected effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// The key is not a known setting.
     Unknown {
         key: String,
-        /// Where it was set.
         origin: Origin,
-        /// A known setting with a similar name.
         similar: Option<&'static str>,
     },
     /// The key appears more than once in the file; the last value is used.
@@ -66,7 +63,6 @@ pub struct Problem {
     /// Where the value was set; `None` for a default.
     pub origin: Option<Origin>,
     pub key: String,
-    /// Why the value is invalid.
     pub reason: String,
     /// The accepted values; empty if `reason` already describes them.
     pub accepted: String,

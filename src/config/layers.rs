@@ -14,7 +14,6 @@ use super::table;
 /// Where a static value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The command line.
     Flag,
     Variable(String),
     /// A line of the properties file.
@@ -41,7 +40,6 @@ impl fmt::Display for Origin {
 #[derive(Clone, Debug, PartialEq)]
 pub struct StaticValue {
     pub value: Value,
-    /// Where it was set.
     pub origin: Origin,
 }
 
@@ -50,7 +48,6 @@ pub struct StaticValue {
 pub struct StaticValues {
     /// By key, which for a security setting may have a listener prefix.
     values: BTreeMap<Cow<'static, str>, StaticValue>,
-    /// The warnings from loading these values.
     pub(super) warnings: Vec<String>,
 }
 
@@ -90,7 +87,6 @@ impl fmt::Debug for StaticValues {
 /// Dynamic config overrides by key, as stored in `ConfigRecord`s.
 pub type Overrides = BTreeMap<String, String>;
 
-/// True if `overrides` sets the flag `name`.
 pub(crate) fn is_true(overrides: &Overrides, name: &str) -> bool {
     overrides.get(name).is_some_and(|text| crate::trim_value(text).eq_ignore_ascii_case("true"))
 }
@@ -99,9 +95,7 @@ pub(crate) fn is_true(overrides: &Overrides, name: &str) -> bool {
 /// cluster-wide overrides, the static configuration and the defaults.
 #[derive(Clone, Copy, Debug)]
 pub struct Layers<'a> {
-    /// Per-broker dynamic overrides.
     pub broker: &'a Overrides,
-    /// Cluster-wide dynamic overrides.
     pub cluster: &'a Overrides,
     pub statics: &'a StaticValues,
 }
@@ -111,22 +105,15 @@ static NO_OVERRIDES: Overrides = Overrides::new();
 /// `config_source` of DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Set on the topic.
     Topic,
-    /// A per-broker dynamic override.
     DynamicBroker,
-    /// A cluster-wide dynamic override.
     DynamicDefault,
-    /// The static configuration.
     StaticBroker,
-    /// The default.
     Default,
-    /// Set on the group.
     Group,
 }
 
 impl Source {
-    /// The number on the wire.
     pub fn wire_code(self) -> i8 {
         match self {
             Self::Topic => 1,

@@ -28,7 +28,6 @@ impl<'a> ListenerKey<'a> {
         self.scope == name.to_lowercase()
     }
 
-    /// True if the key is for one SASL mechanism of the listener `name`.
     pub(crate) fn is_for_mechanism_of(&self, name: &str) -> bool {
         self.scope.rsplit_once('.').is_some_and(|(listener, mechanism)| {
             listener == name.to_lowercase() && MECHANISMS.contains(&mechanism)
@@ -37,18 +36,15 @@ impl<'a> ListenerKey<'a> {
 }
 
 impl Setting {
-    /// True for the settings that a listener's TLS configuration is built from.
     pub(crate) fn is_for_tls(&self) -> bool {
         self.name.starts_with("ssl.") || self.name == "principal.builder.class"
     }
 
-    /// True for the settings that a listener's SASL configuration is built from.
     pub(crate) fn is_for_sasl(&self) -> bool {
         self.name.starts_with("sasl.")
             || matches!(self.name, "connections.max.reauth.ms" | "principal.builder.class")
     }
 
-    /// True for the security settings that are looked up per listener.
     pub fn is_per_listener(&self) -> bool {
         self.is_for_tls() || self.is_for_sasl()
     }

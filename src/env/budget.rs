@@ -59,7 +59,6 @@ impl ByteBudget {
         self.used_bytes() > self.limit_bytes()
     }
 
-    /// True while any pool has a waiter.
     pub fn has_waiters(&self) -> bool {
         self.ledger.has_waiters()
     }
@@ -127,7 +126,6 @@ impl ByteBudget {
         Some(BytePermit { budget: Arc::clone(self), grant })
     }
 
-    /// Returns a permit for zero bytes of this pool.
     pub fn empty_permit(self: &Arc<Self>) -> BytePermit {
         BytePermit { budget: Arc::clone(self), grant: Grant::default() }
     }
@@ -199,7 +197,6 @@ impl<'b> GrowingPermit<'b> {
         Self { budget, permit: None }
     }
 
-    /// Grows the permit to at least `bytes`.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), GrowError> {
         let Some(budget) = self.budget else { return Ok(()) };
         if bytes == 0 {
@@ -219,7 +216,6 @@ impl<'b> GrowingPermit<'b> {
     }
 }
 
-/// Why a [`GrowingPermit`] could not grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GrowError {
     /// The memory is in use; a retry may succeed.

@@ -44,21 +44,17 @@ pub enum EntryKind {
 pub struct DirEntry {
     /// The name without its path; names that are not UTF-8 are shown with replacement characters.
     pub name: String,
-    /// Whether it is a file or a directory.
     pub kind: EntryKind,
 }
 
-/// The length and modification time of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStat {
     pub len_bytes: u64,
     pub modified: Timestamp,
 }
 
-/// The capacity and free space of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Size of the volume in bytes.
     pub total_bytes: u64,
     /// Bytes that this process may still write.
     pub usable_bytes: u64,
@@ -89,24 +85,16 @@ pub const SEGMENT_FILE_BYTES_MAX: u64 = i32::MAX as u64;
 /// The name of the lock file that stands for its whole directory.
 pub const DIRECTORY_LOCK_FILE: &str = ".lock";
 
-/// Why a lock file could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process holds it.
     #[error("another process{} holds the lock {}", .pid.map(|p| format!(" (pid {p})")).unwrap_or_default(), .path.display())]
     Held {
-        /// The lock file.
         path: PathBuf,
         /// The process that holds the lock, if the kernel reports it.
         pid: Option<i32>,
     },
-    /// It could not be opened or locked.
     #[error("cannot lock {}: {source}", .path.display())]
-    Io {
-        /// The lock file.
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 /// A held lock; dropping it releases it.
@@ -128,7 +116,6 @@ pub trait FileSystem: Send + Sync + Debug {
     /// [`FileSystem::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all its contents.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
@@ -147,7 +134,6 @@ pub trait FileSystem: Send + Sync + Debug {
     fn link_target(&self, _path: &Path) -> io::Result<Option<PathBuf>> {
         Ok(None)
     }
-    /// Returns the space on the volume that contains `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;
 
     /// Identifies this boot of the machine, and with it the page cache; `None` where unknown.
@@ -238,7 +224,6 @@ pub trait File: Send + Sync + Debug {
     fn map(&self, _len_min: u64) -> Option<MappedFile> {
         None
     }
-    /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Truncates or extends the file.
     fn set_len(&self, _len_bytes: u64) -> io::Result<()> {
@@ -331,7 +316,6 @@ pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// True if the process or the system is out of file descriptors.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }

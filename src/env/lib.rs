@@ -68,16 +68,12 @@ pub use unsynced::Unsynced;
 /// The clock, random source and file system that a broker runs on. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Env {
-    /// The source of time and timers.
     pub clock: Arc<dyn Clock>,
-    /// The source of random ids and jitter.
     pub random: Arc<dyn Random>,
-    /// The file system that stores the log directories.
     pub files: Arc<dyn FileSystem>,
 }
 
 impl Env {
-    /// Returns the real clock, random source and file system.
     pub fn system() -> Self {
         Self {
             clock: Arc::new(SystemClock::default()),

@@ -22,10 +22,8 @@ use super::files::{
 /// than a few MiB only when it saves a truncated tail, and skips that on a full disk.
 const BUFFERED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// The buffer size for comparing files.
 const COMPARED_BYTES: usize = 64 * 1024;
 
-/// The change to one path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
     /// A new file of this length.
@@ -150,7 +148,6 @@ impl Overlay {
         Ok(())
     }
 
-    /// Marks `path` and everything under it as removed.
     fn mark_removed(&self, path: &Path, to: Option<&Path>) {
         let mut nodes = self.nodes.lock();
         let from_here = nodes.range(path.to_owned()..).map(|(other, _)| other);

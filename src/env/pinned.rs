@@ -22,10 +22,8 @@ use super::mapped::max_map_count;
 use super::platform::platform;
 use super::{File, descriptor_limit};
 
-/// The file descriptors reserved for the rest of the process.
 const DESCRIPTORS_RESERVED: usize = 32;
 
-/// The memory mappings reserved for the rest of the process.
 const MAPPINGS_RESERVED: usize = 4096;
 
 /// A quarter of the address space of x86-64.
@@ -69,7 +67,6 @@ impl PinBudget {
         )
     }
 
-    /// Uses at most the given numbers of descriptors and mappings.
     pub fn new(descriptors: usize, mappings: usize) -> Self {
         let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
         let transfer = platform().anonymous_file().ok();

@@ -44,10 +44,8 @@ pub fn host_name() -> String {
 pub struct ProcessUsage {
     /// CPU time, user and system.
     pub cpu: Duration,
-    /// The resident set size.
     pub resident_bytes: Option<u64>,
     pub open_descriptors: Option<u64>,
-    /// The limit on open file descriptors.
     pub descriptors_max: Option<u64>,
 }
 

@@ -25,7 +25,6 @@ pub trait Random: Send + Sync + Debug {
     }
 }
 
-/// The operating system's random number generator.
 #[derive(Debug)]
 pub struct SystemRandom;
 

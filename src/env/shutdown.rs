@@ -20,7 +20,6 @@ impl Shutdown {
         self.0.send_replace(true);
     }
 
-    /// True once shutdown has been requested.
     pub fn is_requested(&self) -> bool {
         *self.0.borrow()
     }

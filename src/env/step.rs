@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 
 use crate::tasks::spawn_blocking_boxed;
 
-/// The boxed future of a broker operation.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The progress of an operation when its method returns. The caller preserves the order of effects:
@@ -26,12 +25,10 @@ pub enum Step<T> {
 }
 
 impl<T: Send + 'static> Step<T> {
-    /// Boxes a future as `Later`.
     pub fn later(future: impl Future<Output = T> + Send + 'static) -> Self {
         Self::Later(Box::pin(future))
     }
 
-    /// Boxes a future as `Serial`.
     pub fn serial(future: impl Future<Output = Step<T>> + Send + 'static) -> Self {
         Self::Serial(Box::pin(future))
     }

@@ -34,7 +34,6 @@ where
     spawn_blocking_boxed(Box::new(work))
 }
 
-/// [`spawn_blocking`] for work that is already boxed.
 #[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 pub(super) fn spawn_blocking_boxed<T: Send + 'static>(
     work: Box<dyn FnOnce() -> T + Send>,

@@ -14,7 +14,6 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<ThreadTime>>> = const { RefCell::new(None) };
 }
 
-/// The thread time of one request.
 #[derive(Debug)]
 pub struct ThreadTime {
     clock: Arc<dyn Clock>,

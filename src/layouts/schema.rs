@@ -6,14 +6,12 @@ use highwater_coordinator::transactions::TransactionState;
 use highwater_types::wire::{StructReader, TagUse, WireError};
 use serde_json::{Map, Number, Value};
 
-/// Whether [`Kind::Secret`] fields are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Secrets {
     Shown,
     Hidden,
 }
 
-/// The schema of a coordinator record type.
 pub struct RecordType {
     pub type_id: i16,
     pub key: &'static [Field],
@@ -33,7 +31,6 @@ pub struct Field {
     tag: Option<u32>,
 }
 
-/// The type of a field.
 #[derive(Debug)]
 pub enum Kind {
     Bool,
@@ -55,7 +52,6 @@ pub enum Kind {
     Struct(&'static [Field]),
     /// A struct preceded by a presence marker (a byte or a varint).
     NullableStruct(&'static [Field]),
-    /// A byte that encodes a transaction state.
     TransactionState,
     /// Bytes that embed a message: its version, then these fields in the non-flexible encoding.
     Message(&'static [Field]),

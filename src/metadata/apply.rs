@@ -41,7 +41,6 @@ pub enum ApplyError {
     NoBroker(BrokerId),
 }
 
-/// Builds the next image from the previous one.
 #[derive(Clone, Debug)]
 pub struct ImageBuilder {
     image: Image,
@@ -455,7 +454,6 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 impl ConfigResource {
-    /// Converts the resource type and name of a config record.
     pub fn of(resource_type: i8, name: &str) -> Self {
         let other = || Self::Other { resource_type, name: name.to_owned() };
         match resource_type {
@@ -558,7 +556,6 @@ impl Replay {
         self.builder
     }
 
-    /// Returns the image at the end of the log.
     pub fn finish(self, end_offset: Offset) -> Result<Image, ApplyError> {
         self.builder.finish(end_offset)
     }

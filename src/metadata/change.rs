@@ -17,14 +17,12 @@ pub struct NewTopic {
     pub configs: Vec<(String, String)>,
 }
 
-/// A topic by name or id.
 #[derive(Clone, Debug)]
 pub enum TopicRef {
     Name(TopicName),
     Id(TopicId),
 }
 
-/// Sets or deletes one config of a resource.
 #[derive(Clone, Debug)]
 pub struct ConfigChange {
     pub resource: ConfigResource,
@@ -92,7 +90,6 @@ pub struct SizeLimitExceeded {
     pub(super) limit_bytes: usize,
 }
 
-/// Why a metadata change failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
     #[error("topic '{0}' already exists")]
@@ -106,7 +103,6 @@ pub enum MetadataError {
     /// permanent otherwise.
     #[error("the metadata log cannot be written: {0}")]
     Log(Arc<io::Error>),
-    /// The producer id space is exhausted.
     #[error("the metadata log has no producer ids left")]
     NoProducerIds,
 }

@@ -37,7 +37,6 @@ pub(crate) fn record(level: i16) -> MetadataRecord {
     MetadataRecord::FeatureLevel(FeatureLevel { name: FEATURE.to_owned(), level })
 }
 
-/// Returns why the cluster cannot have this version.
 pub(crate) fn check_change(image: &Image, version: i16) -> Result<(), String> {
     if version < of(image) {
         return Err("Can't downgrade the version of this feature.".to_owned());

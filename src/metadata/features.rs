@@ -96,7 +96,6 @@ pub enum InvalidUpdate {
     LossyDowngrade { from: i16, to: i16, reason: &'static str },
 }
 
-/// Validates feature updates against one image.
 #[derive(Debug)]
 pub struct FeatureRules<'a> {
     pub image: &'a Image,

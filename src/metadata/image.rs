@@ -86,7 +86,6 @@ impl Topic {
     }
 }
 
-/// The state of the metadata log's quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
     /// `kraft.version`: 0 static, 1 dynamic quorum.
@@ -111,7 +110,6 @@ pub struct Image {
     pub new_partitions: RecentPartitions,
     /// The total over all topics.
     pub partition_count: usize,
-    /// The config overrides of each resource.
     pub configs: Arc<HashMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
     /// Finalized feature levels, without `kraft.version`: see [`Image::finalized_features`].
     pub features: Arc<BTreeMap<String, i16>>,

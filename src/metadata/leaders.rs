@@ -13,7 +13,6 @@ use super::records::RegisterBroker;
 
 pub const NO_LEADER: BrokerId = BrokerId::new(-1);
 
-/// The topic that stores the schema registry.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Each partition of these topics is a shard of a coordinator.

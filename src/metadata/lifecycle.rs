@@ -29,7 +29,6 @@ pub enum FormattedBy {
     Highwater,
 }
 
-/// The contents of this node's broker registration.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub id: BrokerId,
@@ -38,7 +37,6 @@ pub struct Node {
     /// The ids of all online log directories.
     pub log_directories: Vec<DirectoryId>,
     pub rack: Option<String>,
-    /// Advertised addresses.
     pub endpoints: Vec<Endpoint>,
 }
 

@@ -38,14 +38,12 @@ pub enum VoterChange {
     Remove,
 }
 
-/// The role in which a node is registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRole {
     Broker,
     Controller,
 }
 
-/// Why the members of the cluster were not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     #[error("The given id \"{given}\" doesn't match the cluster id \"{actual}\"")]
@@ -78,7 +76,6 @@ pub enum MembershipError {
     Storage(#[from] MetadataError),
 }
 
-/// The members of the cluster according to one image.
 #[derive(Debug)]
 pub struct Membership<'a> {
     pub image: &'a Image,
@@ -130,7 +127,6 @@ impl Membership<'_> {
         Ok(records)
     }
 
-    /// Returns the record that removes the registration of another node.
     pub fn unregister(
         &self,
         role: NodeRole,

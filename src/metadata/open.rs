@@ -20,7 +20,6 @@ use super::records::{Endpoint, MetadataRecord};
 /// The feature levels of a directory that Kafka 4.0 to 4.3 formatted but never started on.
 const BOOTSTRAP_CHECKPOINT: &str = "bootstrap.checkpoint";
 
-/// The arguments for opening the metadata store.
 #[derive(Clone, Debug)]
 pub struct OpenMetadata {
     pub env: Env,
@@ -35,7 +34,6 @@ pub struct OpenMetadata {
     pub holds_partitions: bool,
     /// The ids of the other online log directories, in the order of `log.dirs`.
     pub other_directories: Vec<DirectoryId>,
-    /// The rack in this node's registration.
     pub rack: Option<String>,
     /// The advertised addresses in this node's registration.
     pub endpoints: Vec<Endpoint>,
@@ -99,10 +97,8 @@ impl OpenMetadata {
     }
 }
 
-/// Why the metadata log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenMetadataError {
-    /// Writing the log failed.
     #[error("the metadata log cannot be written: {0}")]
     Log(io::Error),
     /// The files are unreadable or corrupt. The message includes the remedy.
@@ -117,7 +113,6 @@ pub enum OpenMetadataError {
     },
 }
 
-/// A metadata log that is open for writing.
 pub struct OpenedLog {
     pub log: MetadataLog,
     pub image: Image,
@@ -175,7 +170,6 @@ impl ValidatedLog {
         Ok(Self { loaded, formatted })
     }
 
-    /// Returns the state at the end of the log.
     pub fn image(&self) -> &Image {
         &self.loaded.image
     }
@@ -237,7 +231,6 @@ fn start_epoch(
     Ok(OpenedLog { log, image: startup.image, node, broker_epoch })
 }
 
-/// The startup batches and the image that results from them.
 struct StartupBatches {
     batches: BatchWriter,
     image: Image,

@@ -50,7 +50,6 @@ impl LogDirectories {
         }
     }
 
-    /// Removes a failed directory.
     pub fn remove(&mut self, directory: DirectoryId) {
         self.usable.retain(|known| *known != directory);
     }
@@ -78,7 +77,6 @@ impl LogDirectories {
 pub struct DirectoryPlacer {
     directories: Vec<DirectoryId>,
     preferences: HashMap<TopicPartition, DirectoryId>,
-    /// The partition count of each directory.
     counts: Vec<usize>,
 }
 
@@ -106,7 +104,6 @@ impl DirectoryPlacer {
         *directory
     }
 
-    /// Returns the index of the partition's preferred directory, if it has one that is online.
     fn preferred_index(
         &self,
         topic: Option<&TopicName>,

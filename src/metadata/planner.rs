@@ -25,7 +25,6 @@ use super::records::{
 #[derive(Clone, Copy, Debug)]
 pub struct LocalBroker {
     pub id: BrokerId,
-    /// The broker epoch of its registration.
     pub epoch: i64,
 }
 
@@ -53,7 +52,6 @@ impl Planner {
         Self { builder, random, local, directories, records: Vec::new(), is_of_cluster: false }
     }
 
-    /// Takes the records of the change just planned.
     pub fn take_records(&mut self) -> Vec<MetadataRecord> {
         std::mem::take(&mut self.records)
     }

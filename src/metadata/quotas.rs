@@ -31,7 +31,6 @@ pub struct QuotaUpdate {
 
 pub type QuotaListener = Box<dyn Fn(&[QuotaUpdate]) + Send + Sync>;
 
-/// Why the quotas of an entity were not changed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum QuotaChangeError {
     #[error(transparent)]

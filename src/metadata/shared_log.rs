@@ -65,7 +65,6 @@ struct Applied {
 pub(super) struct SharedLock<'a>(&'a SharedLog);
 
 impl SharedLog {
-    /// Reads the current image.
     pub fn open(
         env: &Env,
         incarnation: Arc<Incarnation>,

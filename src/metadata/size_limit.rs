@@ -96,7 +96,6 @@ impl Share {
     }
 }
 
-/// A number of bytes for each [`Share`].
 pub(super) type Sizes = [usize; Share::ALL.len()];
 
 /// A change that can grow the image.

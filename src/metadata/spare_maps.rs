@@ -17,7 +17,6 @@ const SPARES_MAX: usize = 4;
 /// full copy costs only a few entries per change.
 const STALE_KEYS_MIN: usize = 64;
 
-/// What [`SpareMaps`] needs from a map.
 pub(super) trait Map<K>: Clone {
     fn entry_count(&self) -> usize;
     /// Makes this map equal to `source` at `key`.

@@ -70,7 +70,6 @@ pub struct MetadataStore {
     shared: Option<Sharing>,
 }
 
-/// The state under the writer lock.
 struct Writer {
     /// `None` in a cluster.
     log: Option<MetadataLog>,
@@ -84,7 +83,6 @@ struct Writer {
 /// Validates a change and generates its records.
 type Plan = Box<dyn FnOnce(&mut Planner) + Send>;
 
-/// A change waiting for the next group commit.
 struct QueuedChange {
     plan: Plan,
     done: Arc<Completion>,
@@ -249,12 +247,10 @@ impl MetadataStore {
         self.change(plan).map_err(MetadataError::Log)
     }
 
-    /// The epoch in which this node leads the metadata log.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The id of the directory that holds the metadata log.
     pub fn directory_id(&self) -> DirectoryId {
         self.node.metadata_directory
     }

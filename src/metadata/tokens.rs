@@ -32,7 +32,6 @@ const BUDGET_BYTES_PER_TOKEN: usize = 16 * 1024;
 /// Creating a token needs no right, so one requester gets only this fraction of the limit.
 const REQUESTER_SHARES: usize = 4;
 
-/// Why a request about tokens failed.
 #[derive(Debug)]
 pub enum TokenError {
     /// The caller is anonymous, or has itself logged in with a token.

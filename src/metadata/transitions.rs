@@ -91,7 +91,6 @@ pub fn adopt(
     logs.filter_map(unchanged).map(|partition| change(partition, node, DirectoryId::ZERO)).collect()
 }
 
-/// The metadata of a new cluster.
 pub fn empty_cluster() -> Image {
     applied(&Image::default(), &lifecycle::bootstrap(&Image::default()))
 }

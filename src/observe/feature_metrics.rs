@@ -66,7 +66,6 @@ impl GatewayMetrics {
 }
 
 label! {
-    /// An API of the gateway.
     GatewayApi as "api" {
         /// Also the paths that no API has.
         Rest = "rest",
@@ -122,7 +121,6 @@ impl MirrorMetrics {
 }
 
 label! {
-    /// The state of a read-only partition.
     MirroredAs as "state" {
         Mirroring = "mirroring",
         Paused = "paused",
@@ -131,7 +129,6 @@ label! {
 }
 
 label! {
-    /// Why the mirror is held up.
     MirrorErrorCause as "cause" {
         Unreachable = "unreachable",
         /// TLS or the login.
@@ -161,7 +158,6 @@ impl RackBytes {
 }
 
 label! {
-    /// A kind of request to the object store.
     StoreOperation as "operation" {
         Put = "put",
         Get = "get",

@@ -12,7 +12,6 @@ const NOTES_MAX: usize = 1_000;
 /// The maximum number of lines of each kind in a probe response. The rest are counted.
 const PROBE_LINES_MAX: usize = 20;
 
-/// The broker's lifecycle phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -21,7 +20,6 @@ pub enum Phase {
     Stopping,
 }
 
-/// A log directory that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfflineDirectory {
     pub path: PathBuf,
@@ -64,7 +62,6 @@ impl Health {
         }
     }
 
-    /// The log directories that failed.
     pub fn offline(&self) -> Vec<OfflineDirectory> {
         self.0.lock().offline.clone()
     }
@@ -99,7 +96,6 @@ impl Health {
         self.0.lock().problems.remove(&subject.to_string());
     }
 
-    /// Whether [`Self::set_offline`] is in effect for `subject`.
     pub fn is_offline(&self, subject: impl ToString) -> bool {
         let problems = &self.0.lock().problems;
         !problems.is_empty() && problems.contains_key(&subject.to_string())
@@ -130,12 +126,10 @@ impl Health {
         }
     }
 
-    /// Records that the shortage of `subject` has ended.
     pub fn clear_warning(&self, subject: &str) {
         self.0.lock().warnings.remove(subject);
     }
 
-    /// The warnings that are in effect.
     pub fn warnings(&self) -> Vec<(String, String)> {
         self.0.lock().warnings.clone().into_iter().collect()
     }

@@ -62,7 +62,6 @@ pub(super) fn install(filter: &str, reload: Reload) {
     *LOGGERS.lock() = Loggers { reload: Some(reload), ..Loggers::parse(filter) };
 }
 
-/// Returns every logger with its effective level.
 pub fn logger_levels() -> BTreeMap<String, LevelFilter> {
     let loggers = LOGGERS.lock();
     let configured = loggers.levels.keys().map(String::as_str);

@@ -20,13 +20,11 @@ use tracing_subscriber::fmt::MakeWriter;
 use super::loggers;
 use crate::error;
 
-/// The capacity of the queue of log lines.
 pub const QUEUED_LINES_MAX: usize = 4096;
 
 /// How long process exit waits for queued lines, since standard output may be blocked forever.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A log filter that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "`{filter}` is not a valid log filter: {reason}; expected error, warn, info, debug, trace, or pairs such as info,highwater::log=debug"
@@ -104,7 +102,6 @@ impl Drop for Logging {
     }
 }
 
-/// The queue of lines for the writer thread.
 #[derive(Debug, Default)]
 struct LineQueue {
     sender: Mutex<Option<SyncSender<Vec<u8>>>>,

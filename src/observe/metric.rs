@@ -70,7 +70,6 @@ pub struct DurationHistogram {
 impl DurationHistogram {
     pub const BOUNDS_MICROS: &[u64] = &BOUNDS_MICROS;
 
-    /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_MICROS.partition_point(|&bound| bound < micros);
@@ -133,7 +132,6 @@ pub struct PerLabel<L, T> {
     label: std::marker::PhantomData<fn(L)>,
 }
 
-/// A label with a fixed set of values.
 pub trait Label: Copy + 'static {
     const NAME: &'static str;
     /// All values, ordered by [`Label::index`].
@@ -151,7 +149,6 @@ impl<L: Label, T: Default> Default for PerLabel<L, T> {
 }
 
 impl<L: Label> PerLabel<L, Gauge> {
-    /// The sum over all values of the label.
     pub fn sum(&self) -> i64 {
         self.values.iter().map(Gauge::get).sum()
     }

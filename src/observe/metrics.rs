@@ -26,7 +26,6 @@ macro_rules! metrics {
                 self.write_to(&mut TextEncoder::new(out));
             }
 
-            /// Writes all metrics to a sink.
             pub fn write_to(&self, out: &mut dyn MetricSink) {
                 $(write_family(out, $name, $help, &self.$field);)*
             }
@@ -136,7 +135,6 @@ macro_rules! label {
 pub(super) use label;
 
 label! {
-    /// Why the broker closed a connection.
     CloseCause as "cause" {
         /// An invalid frame, or one larger than socket.request.max.bytes.
         Frame = "frame",
@@ -148,13 +146,11 @@ label! {
         Idle = "idle",
         /// The memory budget (highwater.memory.bytes) was exhausted.
         Memory = "memory",
-        /// A handler panicked.
         Panic = "panic",
     }
 }
 
 label! {
-    /// Why a log cannot be cleaned.
     CleaningFailure as "reason" {
         /// A batch is corrupt or unreadable.
         Damaged = "damaged",
@@ -162,13 +158,11 @@ label! {
         Keys = "keys",
         /// A file cannot be read or written.
         Disk = "disk",
-        /// The cleaner panicked.
         Panic = "panic",
     }
 }
 
 label! {
-    /// Where a fetch pass read its data.
     ReadFrom as "source" {
         /// The tail cache and the page cache.
         Memory = "memory",
@@ -178,9 +172,7 @@ label! {
 }
 
 label! {
-    /// Why a transaction was aborted.
     AbortCause as "cause" {
-        /// The producer requested the abort.
         Client = "client",
         /// It was open for longer than its producer's transaction.timeout.ms.
         Timeout = "timeout",
@@ -190,7 +182,6 @@ label! {
 }
 
 label! {
-    /// The kind of a coordinator.
     CoordinatorOf as "coordinator" {
         /// Groups and committed offsets.
         Groups = "group",

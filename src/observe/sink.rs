@@ -37,7 +37,6 @@ impl dyn MetricSink + '_ {
 /// The name of a label and its value, which is not escaped.
 pub type SampleLabel<'a> = (&'a str, &'a dyn Display);
 
-/// The type of a metric family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricKind {
     Counter,
@@ -45,7 +44,6 @@ pub enum MetricKind {
     Histogram,
 }
 
-/// The value of a counter or a gauge.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SampleValue {
     Signed(i64),
@@ -55,7 +53,6 @@ pub enum SampleValue {
     Pushed(f64),
 }
 
-/// The state of one histogram.
 #[derive(Clone, Copy, Debug)]
 pub struct HistogramSample<'a> {
     /// The inclusive upper bounds of the buckets, in ascending order.

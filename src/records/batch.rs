@@ -44,7 +44,6 @@ const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
 
-/// The 61-byte header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's message format")]
 pub struct BatchHeader {
@@ -231,7 +230,6 @@ pub fn encode_attributes(
     codec | time | transactional | control
 }
 
-/// CRC-32C (Castagnoli) of `bytes`.
 #[inline]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     checksum::crc32c(bytes)

@@ -54,13 +54,10 @@ impl Compression {
     }
 }
 
-/// Why bytes cannot be decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// The data is malformed or truncated.
     #[error("{codec:?} data is corrupt: {reason}")]
     Corrupt { codec: Codec, reason: String },
-    /// The decompressed size exceeds the limit.
     #[error("the records decompress to more than {limit} bytes")]
     TooLarge { limit: usize },
 }
@@ -184,7 +181,6 @@ impl Window {
         self.buffer.capacity()
     }
 
-    /// Removes the first `count` bytes.
     pub(crate) fn consume(&mut self, count: usize) {
         self.buffer.copy_within(count..self.len, 0);
         self.len -= count;

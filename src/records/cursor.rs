@@ -1,17 +1,13 @@
 //! A bounds-checked reader of integers and byte strings, and the matching varint writers.
 
-/// Why a [`Cursor`] read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CursorError {
-    /// The bytes end before the value does.
     #[error("unexpected end of data")]
     Short,
-    /// A variable-length integer that does not fit its type.
     #[error("a variable-length integer is too long")]
     Varint,
 }
 
-/// A position in a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub struct Cursor<'a> {
     rest: &'a [u8],
@@ -23,13 +19,11 @@ impl<'a> Cursor<'a> {
         Self { rest: bytes }
     }
 
-    /// The unread bytes.
     #[inline(always)]
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// The next `len` bytes.
     #[inline(always)]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], CursorError> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(CursorError::Short)?;
@@ -37,7 +31,6 @@ impl<'a> Cursor<'a> {
         Ok(taken)
     }
 
-    /// The next `N` bytes.
     #[inline(always)]
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], CursorError> {
         let (taken, rest) = self.rest.split_first_chunk().ok_or(CursorError::Short)?;
@@ -45,7 +38,6 @@ impl<'a> Cursor<'a> {
         Ok(*taken)
     }
 
-    /// One byte.
     #[inline(always)]
     pub fn i8(&mut self) -> Result<i8, CursorError> {
         Ok(i8::from_be_bytes(self.array()?))

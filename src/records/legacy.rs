@@ -37,7 +37,6 @@ pub struct LegacyRecord<'a> {
 /// Why a message or its inner messages cannot be read. The texts are Kafka's where it has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LegacyDamage {
-    /// The magic is neither 0 nor 1.
     #[error("Invalid magic used in LegacyRecord: {0}")]
     Magic(i8),
     /// A length points beyond the message.
@@ -46,19 +45,14 @@ pub enum LegacyDamage {
     /// Codec ids 4 to 7 are not valid in these formats.
     #[error("Unknown compression type id: {0}")]
     Codec(u8),
-    /// The wrapped messages cannot be decompressed.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// A wrapper has a null value.
     #[error("Found invalid compressed record set with null value (magic = {0})")]
     NullValue(i8),
-    /// A wrapper has no inner messages.
     #[error("Found invalid compressed record set with no inner records")]
     Empty,
-    /// An inner message has a different magic than its wrapper.
     #[error("Compressed message magic {inner} does not match wrapper magic {wrapper}")]
     InnerMagic { inner: i8, wrapper: i8 },
-    /// An inner message is itself compressed.
     #[error("Inner messages must not be compressed")]
     Nested,
     /// The relative offsets imply a negative base offset.
@@ -110,7 +104,6 @@ impl<'a> LegacyMessages<'a> {
         self.single.into_iter().chain(wrapped)
     }
 
-    /// The offset of the first message.
     pub fn base_offset(&self) -> Offset {
         self.iter().next().map_or(Offset::NONE, |record| record.offset)
     }

@@ -35,7 +35,6 @@ thread_local! {
     static WINDOW: Cell<Window> = const { Cell::new(Window::EMPTY) };
 }
 
-/// Why the records of a batch cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadRecordError {
     /// The records are malformed or contradict the header.
@@ -43,7 +42,6 @@ pub enum ReadRecordError {
     Damage(#[from] RecordDamage),
     #[error(transparent)]
     Codec(#[from] UnknownCodec),
-    /// Decompression failed or exceeded the limit.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
     /// A record is larger than allowed once it is decompressed. The text is Kafka's.
@@ -53,7 +51,6 @@ pub enum ReadRecordError {
         /// `max.decompressed.message.bytes`.
         limit: usize,
     },
-    /// The memory budget does not allow the window or the copies.
     #[error("cannot decompress or recompress the batch: {0}")]
     Memory(#[from] GrowError),
 }
@@ -85,7 +82,6 @@ struct Compressed<'a> {
     copies: usize,
 }
 
-/// Calls `visit` for each record of a batch, in order.
 pub fn for_each_record(
     header: &BatchHeader,
     records: &[u8],

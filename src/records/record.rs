@@ -61,10 +61,8 @@ pub enum RecordDamage {
     /// Bytes follow the last record.
     #[error("Incorrect declared batch size, records still remaining in file")]
     Trailing,
-    /// The record count is negative.
     #[error("Found invalid record count {0} in magic v2 batch")]
     Count(i32),
-    /// The length of a record is negative.
     #[error("Invalid record size: {0} is negative.")]
     NegativeSize(i32),
     /// A record extends beyond the end of the batch.
@@ -89,7 +87,6 @@ pub enum RecordDamage {
 }
 
 impl<'a> Record<'a> {
-    /// Reads the record at the cursor.
     #[inline(always)]
     pub(crate) fn read(from: &mut Cursor<'a>) -> Result<Self, RecordDamage> {
         if from.rest().is_empty() {
@@ -138,7 +135,6 @@ impl<'a> Record<'a> {
         to.extend_from_slice(self.headers.bytes);
     }
 
-    /// The absolute offset of the record.
     #[inline]
     pub fn offset(&self, batch: &BatchHeader) -> Offset {
         Offset::new(batch.base_offset.get().saturating_add(i64::from(self.offset_delta)))
@@ -180,7 +176,6 @@ impl<'a> Headers<'a> {
         self.count == 0
     }
 
-    /// Iterates over the keys and values in order.
     pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone + use<'a> {
         let mut from = Cursor::new(self.bytes);
         (0..self.count).map_while(move |_| Self::read_one(&mut from).ok())
@@ -241,7 +236,6 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// `count` records in `bytes`.
     pub fn new(bytes: &'a [u8], count: i32) -> Self {
         Self { from: Cursor::new(bytes), left: count, ended: false }
     }

@@ -19,7 +19,6 @@ pub const MAGIC_END: usize = 17;
 /// The minimum value of the length field for each magic.
 const LENGTH_MIN: [i32; 3] = [14, 22, (HEADER_LEN - LENGTH_PREFIX) as i32];
 
-/// The result of framing the start of a byte slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
     /// A complete batch of this many bytes, not yet verified.
@@ -38,7 +37,6 @@ pub enum FramingError {
     /// this error.
     #[error("found record size {size} smaller than minimum record overhead ({minimum})")]
     SizeTooSmall { size: i32, minimum: i32 },
-    /// Neither 0, 1 nor 2.
     #[error("invalid magic {0}")]
     Magic(i8),
 }
@@ -75,7 +73,6 @@ pub struct StoredBatch<'a> {
 /// Why a correctly framed batch is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchDamage {
-    /// The checksum does not match.
     #[error("record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     Checksum { stored: u32, computed: u32 },
     /// The checksum matches, but the record count or last offset delta is negative.
@@ -92,7 +89,6 @@ impl<'a> StoredBatch<'a> {
         }
     }
 
-    /// The bytes of the whole batch.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -163,18 +159,14 @@ pub struct Scan<'a> {
     position: usize,
 }
 
-/// Why a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanEnd {
-    /// Nothing is left.
     Exhausted,
     /// The last batch is incomplete; see [`Framing::Partial`].
     Partial(usize),
-    /// See [`Framing::Corrupt`].
     Corrupt(FramingError),
 }
 
-/// Scans `bytes` from their start.
 pub fn scan(bytes: &[u8]) -> Scan<'_> {
     Scan { bytes, position: 0 }
 }

@@ -20,7 +20,6 @@ const TARGET_HEADER: &[u8] = b"x-deliver-topic";
 /// The headers that name the topic for which a dead letter or a scheduled record was serialized.
 const ORIGIN_HEADERS: [&[u8]; 2] = [b"__dlq.errors.topic", TARGET_HEADER];
 
-/// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RecordPart {
     Key,

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 
 use crate::Principal;
 
-/// The log target of every line.
 pub(super) const TARGET: &str = "highwater::audit";
 
 const LINES_PER_SECOND_MAX: u32 = 20;

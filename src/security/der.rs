@@ -14,7 +14,6 @@ pub(super) const fn explicit(number: u8) -> u8 {
     0xa0 | number
 }
 
-/// The input is not the expected structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 

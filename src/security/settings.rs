@@ -70,7 +70,6 @@ pub trait Lookup {
     }
 }
 
-/// Has no value for any setting.
 pub(crate) struct NoSettings;
 
 impl Lookup for NoSettings {

@@ -43,7 +43,6 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
-    /// The number on the wire.
     pub const fn number(self) -> i16 {
         self as i16
     }

@@ -36,7 +36,6 @@ impl Uuid {
         self.0
     }
 
-    /// True for the all-zero id.
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }

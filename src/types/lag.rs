@@ -8,7 +8,6 @@ use crate::Offset;
 /// The log start offset and the high watermark of a partition.
 pub type LogRange = (Offset, Offset);
 
-/// The lag of a group in several partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TotalLag {
     /// `None` if it is unknown.

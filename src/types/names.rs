@@ -14,16 +14,13 @@ pub struct TopicName(Arc<str>);
 /// Why a topic name is invalid. The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTopicName {
-    /// The name is empty.
     #[error("the empty string is not allowed")]
     Empty,
-    /// The name is `.` or `..`.
     #[error("'{0}' is not allowed")]
     Dots(String),
     /// The name has more than 249 characters, which would not fit in a directory name.
     #[error("the length of '{0}' is longer than the max allowed length 249")]
     TooLong(String),
-    /// The name contains an illegal character.
     #[error(
         "'{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     )]
@@ -34,7 +31,6 @@ impl TopicName {
     /// The maximum length of a name, in bytes.
     pub const LENGTH_MAX: usize = 249;
 
-    /// Validates and copies `name`.
     pub fn new(name: &str) -> Result<Self, InvalidTopicName> {
         if name.is_empty() {
             return Err(InvalidTopicName::Empty);
@@ -52,7 +48,6 @@ impl TopicName {
         Ok(Self(name.into()))
     }
 
-    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -76,12 +71,9 @@ impl fmt::Debug for TopicName {
     }
 }
 
-/// A partition, identified by topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The name of the topic.
     pub topic: TopicName,
-    /// The index of the partition.
     pub partition: PartitionIndex,
 }
 

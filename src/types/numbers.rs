@@ -16,7 +16,6 @@ macro_rules! number {
                 Self(raw)
             }
 
-            /// Returns the raw protocol value.
             pub const fn get(self) -> $raw {
                 self.0
             }

@@ -7,7 +7,6 @@ use super::{ProducerEpoch, ProducerId};
 /// A producer id with its epoch (Kafka's `ProducerIdAndEpoch`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerIdAndEpoch {
-    /// The producer id.
     pub id: ProducerId,
     /// The producer epoch. A higher epoch fences lower ones.
     pub epoch: ProducerEpoch,
@@ -40,12 +39,10 @@ pub struct TransactionMarker {
     /// The transaction's producer. The marker's epoch is higher than that of the records under
     /// transaction version 2 (KIP-890), or if the producer was fenced.
     pub producer: ProducerIdAndEpoch,
-    /// Commit or abort.
     pub outcome: TransactionResult,
     /// The leader epoch of the coordinator's partition. Markers from an older coordinator are
     /// rejected.
     pub coordinator_epoch: i32,
-    /// The protocol version of the transaction.
     pub version: TransactionVersion,
 }
 

@@ -32,7 +32,6 @@ impl BrokerSettings {
         is_enforced(self.static_layers())
     }
 
-    /// The unparsed value of `super.users`.
     pub fn super_users(&self) -> String {
         self.static_layers().text("super.users").unwrap_or_default()
     }

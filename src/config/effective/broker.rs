@@ -161,7 +161,6 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics)
     }
 
-    /// Whether the operator accepts that ACLs are not enforced.
     pub fn allows_unenforced_acls(&self) -> bool {
         self.static_layers().flag(authorizer::ALLOW_UNENFORCED_ACLS)
     }
@@ -294,7 +293,6 @@ impl BrokerSettings {
     }
 }
 
-/// Runs the checks that involve several settings.
 fn check_consistency(layers: Layers<'_>) -> Result<(), Conflict> {
     check_roles(layers)?;
     let node = is_node_id_given(layers).then(|| node_id(layers)).transpose()?;
@@ -383,7 +381,6 @@ const BLOCKING_THREADS_MAX: usize = 512;
 
 const CREATION_RATE: &str = "max.connection.creation.rate";
 
-/// The connection creation rate that means "no limit".
 pub const UNLIMITED_CREATION_RATE: u32 = i32::MAX.unsigned_abs();
 
 fn creation_rate(layers: Layers<'_>) -> u32 {

@@ -19,7 +19,6 @@ const WAS_SCHEDULE: &str = "highwater.delivery.was.schedule";
 pub const DELIVERY_STATE: [&str; 3] = [LOWERED_AT, LOWERED_FROM, WAS_SCHEDULE];
 const DELAY_MAX: &str = "highwater.delivery.max.delay.ms";
 
-/// How a topic delivers its records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Delivery {
     /// As in Kafka.

@@ -5,7 +5,6 @@ use std::fmt;
 use crate::findings::Conflict;
 use crate::layers::Layers;
 
-/// A listener's bind address and the address advertised to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// The listener name, such as `PLAINTEXT`.

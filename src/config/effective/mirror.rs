@@ -39,7 +39,6 @@ pub enum MirrorState {
     Stopped,
 }
 
-/// What the configs of a topic record about its mirroring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirroredTopic {
     pub state: MirrorState,
@@ -52,7 +51,6 @@ pub struct MirroredTopic {
     pub changed_at: Timestamp,
     /// The topic has all records that its source had at this time.
     pub caught_up_at: Timestamp,
-    /// Why it has failed.
     pub error: Option<String>,
 }
 
@@ -82,7 +80,6 @@ impl MirrorState {
 }
 
 impl MirroredTopic {
-    /// A topic whose mirroring begins now.
     pub fn starting(source_cluster_id: &str, now: Timestamp) -> Self {
         Self {
             state: MirrorState::Mirroring,
@@ -170,7 +167,6 @@ pub fn is_copied_config(name: &str) -> bool {
         || name.ends_with(".replication.throttled.replicas"))
 }
 
-/// Rejects a client's change of the mirror's state.
 pub fn reject_state_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
     let names = before.keys().chain(after.keys());
     let mut names = names.filter(|name| name.starts_with(STATE_PREFIX));

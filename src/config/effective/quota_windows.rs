@@ -8,7 +8,6 @@ use super::broker::BrokerSettings;
 /// The periods over which quotas are measured.
 #[derive(Clone, Copy, Debug)]
 pub struct QuotaWindows {
-    /// One window.
     pub window: Duration,
     /// An idle client may use this many seconds of its quota at once.
     pub burst: Duration,

@@ -18,7 +18,6 @@ pub const TOPIC_DELETABLE: &str = "highwater.schema.topic.deletable";
 /// The least is far more than a registry has schemas, and the ids last for some 200 gaps.
 const ID_GAPS: Range<u64> = 1_000_000..17_000_000;
 
-/// How the registry issues ids and compares schemas.
 #[derive(Clone, Copy, Debug)]
 pub struct RegistrySettings {
     /// No id is issued that another context has.
@@ -30,7 +29,6 @@ pub struct RegistrySettings {
 }
 
 impl RegistrySettings {
-    /// Reads the effective values.
     pub fn resolve(layers: Layers<'_>) -> Self {
         Self {
             has_distinct_ids: layers.flag("highwater.schema.ids.distinct"),

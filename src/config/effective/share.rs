@@ -132,13 +132,11 @@ fn fnv1a(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
-/// True for the group configs that apply to share groups.
 pub fn is_share_config(name: &str) -> bool {
     let prefixes = ["share.", "errors.deadletterqueue.", "highwater.share."];
     prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Returns the entries of [`DEAD_LETTER_SOURCES`].
 pub fn dead_letter_sources(overrides: &Overrides) -> impl Iterator<Item = &str> {
     let names = overrides.get(DEAD_LETTER_SOURCES).into_iter().flat_map(|list| list.split(','));
     names.map(str::trim).filter(|name| !name.is_empty())
@@ -158,12 +156,10 @@ pub fn check_dead_letter_name(layers: Layers<'_>, topic: &str) -> Result<(), Str
     }
 }
 
-/// True if a topic with these overrides accepts dead letters.
 pub fn accepts_dead_letters(overrides: &Overrides) -> bool {
     is_true(overrides, ACCEPTS_DEAD_LETTERS)
 }
 
-/// True if the broker creates a missing dead-letter topic.
 pub fn creates_dead_letter_topics(layers: Layers<'_>) -> bool {
     layers.flag("errors.deadletterqueue.auto.create.topics.enable")
 }

@@ -175,7 +175,6 @@ pub fn is_tiered(overrides: &Overrides) -> bool {
     is_true(overrides, REMOTE_STORAGE_ENABLE)
 }
 
-/// True for the topic configs that only a tiered topic uses.
 pub fn is_tiering_config(name: &str) -> bool {
     name.starts_with("remote.") || name.starts_with("local.retention.")
 }
@@ -237,7 +236,6 @@ pub fn validate_tiering_change(
     Ok(())
 }
 
-/// The configured limits in one unit.
 struct Limits {
     /// `bytes` or `ms`.
     unit: &'static str,

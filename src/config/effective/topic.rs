@@ -45,7 +45,6 @@ pub enum Codec {
     Gzip,
     /// Snappy in xerial framing.
     Snappy,
-    /// LZ4 frame.
     Lz4,
     /// Zstandard frame.
     Zstd,
@@ -54,7 +53,6 @@ pub enum Codec {
 /// The compression of stored batches (`compression.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetCodec {
-    /// Keeps the producer's codec.
     Producer,
     /// Recompresses batches that use another codec.
     Fixed(Codec),

@@ -60,7 +60,6 @@ pub fn resolve_client_placeholders(
     Ok(())
 }
 
-/// Returns the path of the JAAS file that `variables` name.
 pub fn jaas_file_of(variables: &[(String, String)]) -> Option<String> {
     let mut defaults = defaults_of_variables(variables).into_iter();
     defaults.find(|default| default.key == "highwater.jaas.file").map(|default| default.text)

@@ -20,7 +20,6 @@ use super::table;
 
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The effective settings.
     pub settings: BrokerSettings,
     /// Notes for the caller to log once.
     pub notes: Vec<Note>,
@@ -256,7 +255,6 @@ pub fn accepted(setting: &Setting) -> String {
     }
 }
 
-/// The maximum edit distance for suggesting a key.
 const EDIT_DISTANCE_MAX: usize = 2;
 
 /// Suggests a broker setting for an unknown key: the broker synonym of a topic setting, or the

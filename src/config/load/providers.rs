@@ -31,7 +31,6 @@ pub(crate) struct Providers<'a> {
     files: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-/// A placeholder that cannot be replaced.
 #[derive(Debug)]
 pub(crate) struct Unresolved<'t> {
     pub(crate) placeholder: &'t str,

@@ -48,7 +48,6 @@ const DISPLACED_DEFAULTS: &[(&str, &str)] =
 pub struct Sources {
     /// Keys and values from the command line. The last value of a key wins.
     pub flags: Vec<(String, String)>,
-    /// Environment variables as names and values.
     pub variables: Vec<(String, String)>,
     /// The properties file. Without one, development defaults replace some of Kafka's defaults.
     pub file: Option<PropertiesFile>,
@@ -75,7 +74,6 @@ pub(crate) struct Assignment {
     pub(crate) has_dropped_backslash: bool,
 }
 
-/// Whether a value is a default or was set explicitly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SetBy {
     /// A default of Highwater or of a container image.

@@ -18,19 +18,15 @@ const LISTENER_LIMITS: [&str; 2] = ["max.connections", "max.connection.creation.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerScope {
-    /// One broker.
     One,
-    /// All brokers.
     All,
 }
 
 /// Invalid dynamic broker configs, reported as INVALID_REQUEST with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBrokerOverride {
-    /// Changing these settings requires a restart.
     #[error("Cannot update these configs dynamically: [{0}]")]
     ReadOnly(String),
-    /// These settings cannot have a cluster-wide default.
     #[error(
         "Cannot update these configs at default cluster level, broker id must be specified: [{0}]"
     )]
@@ -50,7 +46,6 @@ pub enum InvalidBrokerOverride {
         "Invalid value org.apache.kafka.common.config.ConfigException: {0} for configuration Invalid dynamic configuration"
     )]
     Change(String),
-    /// `log.retention.ms` is zero.
     #[error("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")]
     Retention,
 }

@@ -10,41 +10,21 @@ use crate::table;
 /// Invalid group overrides, reported as INVALID_CONFIG with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidGroupOverride {
-    /// The key is not a group setting.
     #[error("Unknown group config name: {0}")]
     Unknown(String),
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// The value is outside the range that the broker's settings allow.
     #[error("{key} must be in the range {min} to {max} inclusive.")]
-    Range {
-        key: &'static str,
-        /// The inclusive minimum.
-        min: i64,
-        /// The inclusive maximum.
-        max: i64,
-    },
-    /// The value is above the maximum.
+    Range { key: &'static str, min: i64, max: i64 },
     #[error("{key} must be less than or equal to {max}")]
-    TooLarge {
-        key: &'static str,
-        /// The inclusive maximum.
-        max: i64,
-    },
-    /// The value is below the minimum.
+    TooLarge { key: &'static str, max: i64 },
     #[error("{key} must be greater than or equal to {min}")]
-    TooSmall {
-        key: &'static str,
-        /// The inclusive minimum.
-        min: i64,
-    },
+    TooSmall { key: &'static str, min: i64 },
     /// The session would expire before the first heartbeat.
     #[error("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms")]
     SessionTooShort { kind: &'static str },
-    /// A rack-aware assignment tag is listed twice.
     #[error("{RACK_TAGS} must not contain duplicate tag keys.")]
     DuplicateTags,
-    /// The broker has no such assignor.
     #[error(
         "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{known}]."
     )]
@@ -108,7 +88,6 @@ pub fn advice_for_group_range(message: &str) -> Option<String> {
     Some(format!("The broker settings {min} and {max} define that range."))
 }
 
-/// A group's overrides over the broker's settings.
 #[derive(Clone, Copy)]
 struct GroupConfig<'a> {
     layers: Layers<'a>,

@@ -35,7 +35,6 @@ pub fn append(setting: &Setting, current: &str, entries: &str) -> Result<String,
     Ok(list.join(","))
 }
 
-/// Returns the value after SUBTRACT.
 pub fn subtract(
     setting: &Setting,
     current: &str,

@@ -12,21 +12,14 @@ use crate::table;
 /// Invalid topic overrides, reported as INVALID_CONFIG with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidOverride {
-    /// The key is not a topic setting.
     #[error("Unknown topic config name: {0}")]
     Unknown(String),
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// The minimum compaction lag exceeds the maximum.
     #[error(
         "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
     )]
-    CompactionLags {
-        /// `min.compaction.lag.ms`.
-        min: i64,
-        /// `max.compaction.lag.ms`.
-        max: i64,
-    },
+    CompactionLags { min: i64, max: i64 },
     /// The topic is tiered, and the broker has no object store.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."

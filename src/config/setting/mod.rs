@@ -8,7 +8,6 @@ pub use self::value::trim_value;
 
 use self::valid::Valid;
 
-/// The definition of a broker, topic or group setting.
 #[derive(Debug, PartialEq)]
 pub struct Setting {
     /// Kafka's key, or a Highwater key starting with `highwater.`.
@@ -21,9 +20,7 @@ pub struct Setting {
     pub valid: Valid,
     /// Kafka's importance rating.
     pub importance: Importance,
-    /// Where it can be set.
     pub scope: Scope,
-    /// Whether Highwater supports it.
     pub status: Status,
     /// One or two sentences, without markup.
     pub doc: &'static str,
@@ -32,7 +29,6 @@ pub struct Setting {
 /// The type of a value: Kafka's `ConfigDef.Type`, plus two types for Highwater's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `true` or `false`.
     Boolean,
     String,
     /// 32-bit integer.
@@ -67,7 +63,6 @@ pub enum Importance {
 /// Where a setting can be set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// On the broker.
     Broker(Update),
     /// On a topic. Without an override, the first synonym that has a value applies.
     Topic {
@@ -114,7 +109,6 @@ impl Setting {
         self.kind == Kind::Password
     }
 
-    /// True if changing it requires a restart.
     pub fn is_read_only(&self) -> bool {
         self.scope == Scope::Broker(Update::ReadOnly)
     }

@@ -9,7 +9,6 @@ use super::value::Value;
 pub enum Valid {
     Any,
     NonEmptyList,
-    /// An integer with this minimum.
     AtLeast(i64),
     /// An integer in this inclusive range.
     Between(i64, i64),
@@ -19,7 +18,6 @@ pub enum Valid {
     Ratio(f64, f64),
     OneOf(&'static [&'static str]),
     OneOfIgnoringCase(&'static [&'static str]),
-    /// A list whose entries are among these strings.
     ListOf(&'static [&'static str]),
     /// `*`, or `partition:broker` pairs.
     ThrottledReplicas,
@@ -74,7 +72,6 @@ impl From<String> for Violation {
 }
 
 impl Valid {
-    /// Validates a value that already has the right type.
     pub(crate) fn check(self, name: &str, value: &Value) -> Result<(), Violation> {
         match (self, value) {
             (Self::AtLeast(min), Value::Number(n)) => Ok(within(*n, min, i64::MAX)?),

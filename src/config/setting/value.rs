@@ -21,19 +21,16 @@ pub enum Value {
 /// A value that is invalid for its setting. The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidValue {
-    /// The value, or one of its entries, is invalid.
     #[error("Invalid value {value} for configuration {name}: {reason}")]
     Value {
         name: String,
         /// The value, redacted if it is sensitive.
         value: String,
-        /// The violated constraint.
         reason: String,
     },
     /// A list has an empty entry, as in `a,,b` or `a,`.
     #[error("Configuration '{name}' values must not be empty.")]
     EmptyEntry { name: String },
-    /// A list that needs an entry is empty.
     #[error("Configuration '{name}' must not be empty. Valid values include: any non-empty value")]
     EmptyList { name: String },
 }
@@ -81,7 +78,6 @@ pub fn trim_value(text: &str) -> &str {
 }
 
 impl Setting {
-    /// Parses and validates a value.
     pub fn parse(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.parse_kind(text)?;
         match self.valid.check(self.name, &value) {

@@ -50,7 +50,6 @@ pub(super) struct Ledger {
     /// Set while the queues are locked or have a waiter.
     needs_lock: AtomicBool,
     queues: Mutex<[Queue; POOLS]>,
-    /// Notified when a waiter joins a queue.
     enqueued: Notify,
     /// Notified when the whole budget is too full for a request that does not wait.
     refused: Notify,

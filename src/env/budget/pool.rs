@@ -11,7 +11,6 @@ pub enum Pool {
     Responses,
     /// Batches being decompressed or recompressed.
     Decompression,
-    /// The cached tails of logs.
     TailCache,
     /// The key maps of the log cleaner.
     Cleaner,
@@ -19,7 +18,6 @@ pub enum Pool {
     Coordinators,
     /// The state of idempotent and transactional producers in partitions.
     ProducerState,
-    /// Incremental fetch sessions.
     FetchSessions,
     /// The state and buffers of TLS connections.
     Tls,
@@ -27,7 +25,6 @@ pub enum Pool {
     Logins,
     /// The timers and indexes of delay and schedule topics.
     Schedules,
-    /// The usage counters of client quotas.
     Quotas,
     /// Share sessions and loaded share-partitions.
     ShareDelivery,

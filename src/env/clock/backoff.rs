@@ -22,7 +22,6 @@ impl Backoff {
         self.delay.min(self.max)
     }
 
-    /// Doubles the delay, up to the maximum.
     pub fn double(&mut self) {
         self.delay = self.delay.saturating_mul(2);
     }

@@ -18,7 +18,6 @@ use super::{Clock, Sleep, StepFilter};
 /// Nothing wakes a blocked thread when the clock is advanced, so it reads the clock this often.
 const BLOCKING_STEP: Duration = Duration::from_millis(4);
 
-/// A clock that moves only when it is advanced.
 #[derive(Debug)]
 pub struct ManualClock {
     wall_ms: AtomicI64,

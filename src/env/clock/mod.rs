@@ -18,7 +18,6 @@ pub use manual::ManualClock;
 pub use steady::{ClockReading, STEP_MS_MIN, SteadyTime, StepFilter};
 pub use timer::{Elapsed, Sleep, Timeout};
 
-/// The broker's source of time.
 pub trait Clock: Send + Sync + Debug {
     /// Returns the milliseconds since the Unix epoch. This clock may jump forward or backward.
     fn wall(&self) -> Timestamp;

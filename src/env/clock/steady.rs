@@ -38,7 +38,6 @@ impl SteadyTime {
         Self { clocks, lead_ms, gained_ms: 0, stepped: clocks }
     }
 
-    /// Advances to a later reading.
     pub fn tick(&mut self, clocks: ClockReading) {
         let before = std::mem::replace(&mut self.clocks, clocks);
         let step_ms = clocks.step_ms_since(before);
@@ -91,7 +90,6 @@ impl SteadyTime {
         self.lead_ms
     }
 
-    /// The latest reading.
     pub fn clocks(self) -> ClockReading {
         self.clocks
     }
@@ -147,9 +145,7 @@ impl dyn Clock + '_ {
 /// so each reading is timed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockReading {
-    /// See [`Clock::wall`].
     pub wall: Timestamp,
-    /// See [`Clock::monotonic`].
     pub monotonic: Duration,
 }
 

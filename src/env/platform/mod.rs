@@ -45,7 +45,6 @@ pub(super) const fn is_fault_code(code: c_int) -> bool {
     0 < code && code < 0x1_0000
 }
 
-/// The state of the lock on a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LockState {
     Free,
@@ -55,7 +54,6 @@ pub(super) enum LockState {
     },
 }
 
-/// Uses the portable form of everything.
 struct Portable;
 
 impl Platform for Portable {}
@@ -116,7 +114,6 @@ pub(super) trait Platform {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Handles a read that failed with EIO.
     fn read_after_eio(
         &self,
         _file: &File,

@@ -54,14 +54,12 @@ enum Server {
     Memory(MemoryLink),
 }
 
-/// The value of a key at a revision.
 #[derive(Debug)]
 pub struct Found {
     pub value: Option<Vec<u8>>,
     pub revision: i64,
 }
 
-/// Keys and their values.
 pub type Pairs = Vec<(String, Vec<u8>)>;
 
 impl Etcd {

@@ -1,6 +1,5 @@
 //! The HTTP client for etcd. A build without the feature `store` has none.
 
-/// The status and the body of a response.
 pub(super) type Reply = (u16, Vec<u8>);
 
 #[cfg(feature = "store")]

@@ -37,7 +37,6 @@ const NO_SPACE_BACKOFF: Duration = Duration::from_secs(1);
 const REACTION_INTERVAL: Duration = Duration::from_millis(2);
 const FENCED: &str = "another broker has fenced this one";
 
-/// The incarnation has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this broker has left the cluster")]
 pub struct Deposed;
@@ -215,7 +214,6 @@ impl Incarnation {
         self.0.head()
     }
 
-    /// The id in the marker of the cluster's store.
     pub fn store_id(&self) -> Option<String> {
         self.0.state.borrow().as_ref().map(|state| state.value.store_id.clone())
     }

@@ -11,7 +11,6 @@ use super::state::{Member, WalState};
 /// A configured node id is refused if its holder outlasts this many lease periods.
 const TAKEN_LEASES_MAX: u32 = 3;
 
-/// The node id that a broker wants.
 #[derive(Clone, Copy, Debug)]
 pub enum NodeChoice {
     Configured(BrokerId),

@@ -45,7 +45,6 @@ impl MemoryEtcd {
         MemoryLink { etcd: self.clone(), cut }
     }
 
-    /// Ends the leases of the links that have been cut.
     pub fn expire_leases(&self) {
         self.0.lock().end_leases(|_, cut| cut.is_requested());
     }

@@ -19,7 +19,6 @@ use crate::cluster_version::{NEWEST, UNRECORDED};
 
 pub(super) const KEY: &str = "state";
 
-/// A value in etcd.
 pub trait Json: Sized {
     fn to_json(&self) -> Value;
 
@@ -51,7 +50,6 @@ pub struct ClusterState {
     pub metadata: MetadataRoot,
 }
 
-/// Where the metadata is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataRoot {
     /// The newest entry of the metadata log, and the cluster version as of that entry.
@@ -71,7 +69,6 @@ impl ClusterState {
         Self { cluster_id, store_id, metadata: MetadataRoot::Summary { wal: UNOWNED_WAL, summary } }
     }
 
-    /// The marker of the cluster's store.
     pub fn marker(&self) -> Marker {
         let Self { cluster_id, store_id, .. } = self.clone();
         Marker { cluster_id, store_id, is_of_cluster: true }

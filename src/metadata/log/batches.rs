@@ -37,7 +37,6 @@ pub enum MalformedBatch {
 }
 
 impl BatchWriter {
-    /// Starts writing at the offset `base`.
     pub fn new(base: Offset, epoch: LeaderEpoch, now: Timestamp) -> Self {
         Self { epoch, now, next: base, bytes: Vec::new() }
     }

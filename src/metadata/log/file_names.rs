@@ -19,7 +19,6 @@ pub enum FileKind {
     Snapshot(SnapshotId),
     /// Left by a crash: `.part`, `.deleted`, `.tmp`.
     Leftover,
-    /// Anything else.
     Other,
 }
 

@@ -28,7 +28,6 @@ use crate::image::{Image, QuorumState};
 /// The end of every error message about corruption.
 const REMEDY: &str = "nothing was changed: restore it from a backup, or run `highwater repair`";
 
-/// Why the metadata log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error("{} cannot be read: {source}", .path.display())]
@@ -52,21 +51,18 @@ pub struct ActiveSegment {
     pub good_bytes: u64,
 }
 
-/// The result of loading the metadata log.
 #[derive(Debug)]
 pub struct LoadedLog {
     /// The state at the end of the log.
     pub image: Image,
     /// The highest leader epoch in the log, the snapshot and `quorum-state`.
     pub last_epoch: LeaderEpoch,
-    /// The start offset of each leader epoch in the log.
     pub epochs: Vec<EpochStart>,
     pub snapshot: Option<SnapshotId>,
     /// `None` if there is no segment, or none that reaches the snapshot.
     pub active: Option<ActiveSegment>,
     /// A metadata transaction was begun and never ended.
     pub transaction_open: bool,
-    /// The size of the log after the snapshot.
     pub bytes_since_snapshot: u64,
     /// The log after the snapshot has a record that Kafka would replay incorrectly.
     pub misleads_kafka: bool,
@@ -142,7 +138,6 @@ pub(super) fn clean_shutdown(
     Ok(marker.map(|bytes| CleanShutdown::decode(&bytes)))
 }
 
-/// Loads only the latest snapshot.
 pub(super) fn load_snapshot(
     files: &dyn FileSystem,
     directory: &Path,

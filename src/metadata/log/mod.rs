@@ -53,7 +53,6 @@ const SEGMENT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// disk. A clean shutdown releases it.
 const PREALLOCATED_BYTES: u64 = 256 << 10;
 
-/// Why an append failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// The disk is full or file descriptors are exhausted. The log is unchanged and the append may
@@ -91,7 +90,6 @@ pub struct MetadataLog {
     last_timestamp: Timestamp,
     bytes_since_snapshot: u64,
     needs_snapshot_for_kafka: bool,
-    /// The end of the preallocated space.
     preallocated_to: u64,
     synced_offset: synced_offset::Recorder,
 }
@@ -217,7 +215,6 @@ impl MetadataLog {
         self.bytes_since_snapshot
     }
 
-    /// The leader epoch of new batches.
     pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }

@@ -12,7 +12,6 @@ pub const FILE_NAME: &str = "quorum-state";
 /// The fields of the file that Highwater uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumFile {
-    /// The latest leader epoch known to the node.
     pub epoch: LeaderEpoch,
     /// Voters of a static quorum.
     pub voters: Vec<BrokerId>,

@@ -37,12 +37,7 @@ pub enum RewindError {
     },
     /// The clock was set back across the point, which makes the point ambiguous.
     #[error("the clock of the node was set back from {before:?} to {after:?}")]
-    ClockSetBack {
-        /// The time before the clock was set back.
-        before: Timestamp,
-        /// The time after it was set back.
-        after: Timestamp,
-    },
+    ClockSetBack { before: Timestamp, after: Timestamp },
     #[error("{}: {source}", .path.display())]
     Io { path: PathBuf, source: io::Error },
 }

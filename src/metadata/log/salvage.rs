@@ -31,7 +31,6 @@ const RECORD_BYTES_MIN: u64 = 10;
 /// The number of records assumed lost when the real number is unknown.
 const UNKNOWN_RECORDS: i64 = 10_000;
 
-/// What to do with the valid records after the first loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaterRecords {
     Keep,

@@ -22,7 +22,6 @@ pub enum Verdict<E> {
     Valid,
     /// The batch is corrupt, and the walk ends before it.
     Damaged(String),
-    /// The walk fails with this error.
     Fatal(E),
 }
 
@@ -35,10 +34,8 @@ pub struct WalkResult {
     pub damage: Option<String>,
 }
 
-/// Why a walk failed.
 pub enum WalkError<E> {
     Io(io::Error),
-    /// The visitor returned [`Verdict::Fatal`].
     Fatal(E),
 }
 

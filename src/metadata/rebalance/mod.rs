@@ -24,7 +24,6 @@ pub type TopicReplicas<'a> = Vec<&'a [BrokerId]>;
 /// A number of leaders for each topic and live broker.
 type Counts = Vec<Vec<usize>>;
 
-/// New replicas for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// An index into the planner's topics.

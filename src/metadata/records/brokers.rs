@@ -22,7 +22,6 @@ wire_structs! {
 
     /// An advertised listener.
     struct Endpoint {
-        /// Name of the listener.
         name: String,
         host: String,
         port: u16,
@@ -30,7 +29,6 @@ wire_structs! {
         security_protocol: i16,
     }
 
-    /// The range of levels of a feature that a broker supports.
     struct SupportedFeature {
         name: String,
         min: i16,
@@ -44,7 +42,6 @@ wire_structs! {
         broker_epoch: i64,
     }
 
-    /// Changes some fields of a registration.
     struct BrokerRegistrationChange {
         broker_id: BrokerId,
         broker_epoch: i64,

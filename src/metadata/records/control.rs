@@ -7,7 +7,6 @@
 use highwater_types::wire::{StructReader, StructWriter, Wire, WireError};
 use highwater_types::{BrokerId, DirectoryId, Timestamp};
 
-/// A record of a control batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlRecord {
     /// Type 2: a leader was elected.
@@ -68,7 +67,6 @@ impl ControlRecord {
         Ok(record)
     }
 
-    /// Returns the key and value of the record.
     pub fn encode(&self) -> (Vec<u8>, Vec<u8>) {
         let mut key = StructWriter::default();
         key.i16(0);

@@ -43,7 +43,6 @@ pub const METADATA_VERSION: &str = "metadata.version";
 
 const FRAME_VERSION: u32 = 1;
 
-/// One change of the metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRecord {
     /// Type 0.
@@ -113,7 +112,6 @@ wire_structs! {
     }
 }
 
-/// A record together with its schema version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versioned {
     pub version: u32,
@@ -123,16 +121,13 @@ pub struct Versioned {
 /// A value that this release cannot decode as a metadata record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The frame version is not 1.
     #[error("frame version {0} is unknown")]
     Frame(u32),
     /// A record type or version of a newer Kafka.
     #[error("record type {kind} version {version} is unknown, a newer Kafka wrote it")]
     Unknown { kind: u32, version: u32 },
-    /// The body does not match the schema.
     #[error("a record of type {kind} version {version} is malformed: {source}")]
     Malformed { kind: u32, version: u32, source: WireError },
-    /// There are bytes after the body.
     #[error("{0} bytes follow a record")]
     Trailing(usize),
 }
@@ -159,7 +154,6 @@ impl Versioned {
         }
     }
 
-    /// Encodes the record value.
     pub fn encode(&self) -> Vec<u8> {
         if let MetadataRecord::Opaque(opaque) = &self.record {
             return opaque.value.to_vec();
@@ -290,7 +284,6 @@ fn encode_body(record: &MetadataRecord, version: i16, w: &mut StructWriter) {
     }
 }
 
-/// Decodes a body with a single field.
 fn single_field<'a, T>(
     r: &mut StructReader<'a>,
     field: impl FnOnce(&mut StructReader<'a>) -> Result<T, WireError>,
@@ -301,7 +294,6 @@ fn single_field<'a, T>(
 }
 
 wire_structs! {
-    /// Creates a topic.
     struct TopicRecord {
         name: String,
         topic_id: TopicId,

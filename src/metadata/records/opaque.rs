@@ -8,18 +8,14 @@ use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_st
 
 use super::{Endpoint, SupportedFeature, start_frame};
 
-/// The key of a preserved record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OpaqueKey {
-    /// A controller by its id.
     Controller(i32),
     /// A quota: its encoded entity, and its name.
     Quota(Vec<u8>, String),
-    /// An ACL by its id.
     Acl(Uuid),
     /// A SCRAM credential: user and mechanism.
     Scram(String, i8),
-    /// A delegation token by its id.
     Token(String),
 }
 
@@ -30,7 +26,6 @@ pub struct OpaqueChange {
     pub kind: u32,
     /// `None` for a record without a lasting effect.
     pub key: Option<OpaqueKey>,
-    /// The record removes the entry.
     pub removes: bool,
     /// The whole value, including the frame.
     pub value: Arc<[u8]>,
@@ -52,7 +47,6 @@ impl OpaqueChange {
         Self { kind, key: Some(key), removes, value: w.into_bytes().into() }
     }
 
-    /// Builds an `UnregisterControllerRecord`.
     pub(crate) fn unregister_controller(id: i32) -> Self {
         Self::encode(UNREGISTER_CONTROLLER, OpaqueKey::Controller(id), true, |w| w.i32(id))
     }

@@ -58,22 +58,18 @@ pub fn directories_supported(level: i16) -> bool {
     level >= DIRECTORIES
 }
 
-/// True if the log may contain SCRAM credentials.
 pub fn scram_supported(level: i16) -> bool {
     level >= SCRAM
 }
 
-/// True if the log may contain delegation tokens.
 pub(crate) fn tokens_supported(level: i16) -> bool {
     level >= DELEGATION_TOKENS
 }
 
-/// True if the registration of a controller can be removed.
 pub(crate) fn controller_unregistration_supported(level: i16) -> bool {
     level >= UNREGISTER_CONTROLLER
 }
 
-/// True if the host of an ACL may be a CIDR range.
 pub fn cidr_acls_supported(level: i16) -> bool {
     level >= CIDR_ACLS
 }

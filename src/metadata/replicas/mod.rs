@@ -13,7 +13,6 @@ use super::image::{Image, PartitionState, Topic};
 use super::leaders::{is_led_by_controller, is_user_topic};
 use super::records::{MetadataRecord, PartitionChange};
 
-/// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub id: BrokerId,
@@ -127,7 +126,6 @@ impl ReplicaPlacer {
         (0..count).map(place_one).collect()
     }
 
-    /// Counts a partition with these replicas.
     pub fn count(&mut self, replicas: &[BrokerId]) {
         for (rank, id) in replicas.iter().enumerate() {
             let Some(position) = self.position(*id) else { continue };

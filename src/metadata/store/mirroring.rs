@@ -90,7 +90,6 @@ impl Image {
         state.is_some_and(|topic| topic.state.is_read_only())
     }
 
-    /// True if a mirror has copied this ACL from its source.
     pub fn is_copied_acl(&self, id: Uuid) -> bool {
         self.acl(id).is_some_and(|acl| copy_id(&acl) == id)
     }

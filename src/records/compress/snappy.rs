@@ -90,7 +90,6 @@ impl<'a> Stream<'a> {
     }
 }
 
-/// The uncompressed length of a block.
 fn len_of(block: &[u8]) -> Result<usize, DecompressError> {
     let len = decompress_len(block).map_err(|error| corrupt(&error.to_string()))?;
     if len > block.len() * RATIO_MAX {

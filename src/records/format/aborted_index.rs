@@ -9,7 +9,6 @@ use highwater_types::{Offset, ProducerId};
 
 use crate::cursor::field;
 
-/// Bytes of an entry.
 pub const ENTRY_LEN: usize = 34;
 
 const VERSION: i16 = 0;
@@ -29,10 +28,8 @@ pub struct AbortedEntry {
 /// Why a transaction index is corrupt and must be rebuilt. `at` is the zero-based entry number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AbortedIndexDamage {
-    /// The length is not a multiple of the entry size.
     #[error("the length {0} is not a multiple of the entry size {ENTRY_LEN}")]
     Length(usize),
-    /// An entry has an unknown version.
     #[error("entry {at}: version {version} is not supported")]
     Version { at: usize, version: i16 },
     /// A last offset is below the segment or does not increase.

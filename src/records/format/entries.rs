@@ -4,13 +4,11 @@ use std::marker::PhantomData;
 
 use highwater_types::Offset;
 
-/// An entry of `LEN` bytes. Decoding cannot fail.
 pub trait Entry<const LEN: usize> {
     /// Decodes an entry of the segment with this base offset.
     fn decode(raw: &[u8; LEN], base: Offset) -> Self;
 }
 
-/// A borrowed view of the entries of one index.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a, E, const LEN: usize> {
     pub(super) base: Offset,
@@ -33,12 +31,10 @@ impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
         self.raw.len()
     }
 
-    /// True if there is no entry.
     pub fn is_empty(&self) -> bool {
         self.raw.is_empty()
     }
 
-    /// All entries in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = E> + DoubleEndedIterator + use<'a, E, LEN> {
         let base = self.base;
         self.raw.iter().map(move |raw| E::decode(raw, base))

@@ -7,7 +7,6 @@
 use highwater_storage::checkpoint_file::{self, CheckpointError};
 use highwater_types::{LeaderEpoch, Offset};
 
-/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     pub epoch: LeaderEpoch,
@@ -15,23 +14,18 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// Why a leader epoch checkpoint is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderEpochsDamage {
-    /// The file is not a valid text checkpoint.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// Epochs or offsets do not increase.
     #[error("epoch {} at {} follows epoch {} at {}", .after.epoch, .after.start, .before.epoch, .before.start)]
     Order { before: EpochStart, after: EpochStart },
 }
 
-/// Writes the checkpoint.
 pub fn encode(epochs: &[EpochStart]) -> Vec<u8> {
     checkpoint_file::encode(epochs.iter().map(|entry| format!("{} {}", entry.epoch, entry.start)))
 }
 
-/// Reads the checkpoint.
 pub fn decode(bytes: &[u8]) -> Result<Vec<EpochStart>, LeaderEpochsDamage> {
     let epochs = checkpoint_file::decode(bytes, parse)?;
     let disorder = epochs.array_windows().find(|[a, b]| a.epoch >= b.epoch || a.start >= b.start);

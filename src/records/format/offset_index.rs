@@ -13,7 +13,6 @@ use super::entries::{Entries, Entry};
 use super::{absolute, relative};
 use crate::cursor::field;
 
-/// Bytes of an entry.
 pub const ENTRY_LEN: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,6 @@ impl Entry<ENTRY_LEN> for OffsetEntry {
     }
 }
 
-/// A borrowed view of an offset index.
 pub type OffsetIndex<'a> = Entries<'a, OffsetEntry, ENTRY_LEN>;
 
 impl OffsetIndex<'_> {

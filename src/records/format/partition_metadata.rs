@@ -9,19 +9,14 @@
 
 use highwater_types::TopicId;
 
-/// Why a `partition.metadata` file is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionMetadataDamage {
-    /// Not UTF-8.
     #[error("the file is not UTF-8")]
     NotText,
-    /// The first line is not the version.
     #[error("line 1: `version: 0` is expected")]
     Version,
-    /// The second line is not a topic id, or is the zero id.
     #[error("line 2: `topic_id: ` and an id other than zero are expected")]
     TopicId,
-    /// There are more lines.
     #[error("there are more than two lines")]
     MoreLines,
 }
@@ -35,7 +30,6 @@ pub fn encode(topic_id: TopicId) -> Vec<u8> {
     format!("version: 0\ntopic_id: {topic_id}").into_bytes()
 }
 
-/// Reads the file.
 pub fn decode(bytes: &[u8]) -> Result<TopicId, PartitionMetadataDamage> {
     let text = str::from_utf8(bytes).map_err(|_| PartitionMetadataDamage::NotText)?;
     let mut lines = text.lines();

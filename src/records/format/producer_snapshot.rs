@@ -14,7 +14,6 @@ use crate::cursor::field;
 const VERSION: i16 = 1;
 /// Bytes before the first entry.
 pub const HEADER_LEN: usize = 10;
-/// Bytes of an entry.
 pub const ENTRY_LEN: usize = 46;
 
 /// One producer with one of its batches: the newest, unless another entry of the same producer
@@ -41,15 +40,12 @@ pub struct ProducerEntry {
 /// Why a snapshot is corrupt. Recovery then uses the next older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotDamage {
-    /// The file is shorter than the header.
     #[error("{0} bytes are too short for a producer snapshot")]
     TooShort(usize),
     #[error("version {0} is not supported")]
     Version(i16),
-    /// The checksum does not match.
     #[error("checksum {computed:#010x} where the header says {stored:#010x}")]
     Checksum { stored: u32, computed: u32 },
-    /// The number of entries differs from the count in the header.
     #[error("{bytes} bytes of entries where the header says {count} of {ENTRY_LEN}")]
     Count { count: i32, bytes: usize },
 }
@@ -87,13 +83,11 @@ pub struct Header {
 }
 
 impl Header {
-    /// For a snapshot of `count` entries.
     pub fn new(count: usize) -> Self {
         let count = i32::try_from(count).expect("a partition has fewer than 2^31 producers");
         Self { count, stored_checksum: 0, checksum: crc32c(&count.to_be_bytes()), entry_bytes: 0 }
     }
 
-    /// Decodes the header from the first bytes of a snapshot.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotDamage> {
         let header =
             bytes.first_chunk::<HEADER_LEN>().ok_or(SnapshotDamage::TooShort(bytes.len()))?;

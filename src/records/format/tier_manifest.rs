@@ -46,7 +46,6 @@ pub struct TierManifest {
     pub segments: Vec<Arc<RemoteSegment>>,
 }
 
-/// One segment in the object store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteSegment {
     /// Random, so that a name has one content.

@@ -14,7 +14,6 @@ use super::entries::{Entries, Entry};
 use super::{absolute, relative};
 use crate::cursor::field;
 
-/// Bytes of an entry.
 pub const ENTRY_LEN: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,6 @@ impl Entry<ENTRY_LEN> for TimeEntry {
     }
 }
 
-/// A borrowed view of a time index.
 pub type TimeIndex<'a> = Entries<'a, TimeEntry, ENTRY_LEN>;
 
 impl TimeIndex<'_> {

@@ -126,7 +126,6 @@ pub fn is_valid_batch(file: &dyn File, bytes: Range<u64>) -> io::Result<bool> {
     Ok(head[12..16] == legacy.finalize().to_be_bytes())
 }
 
-/// The search for the next valid batch.
 struct Search<'a> {
     file: &'a dyn File,
     bytes: Range<u64>,

@@ -100,7 +100,6 @@ pub struct Identity {
     pub is_super_user: bool,
 }
 
-/// The rule that decides a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
     SuperUser,

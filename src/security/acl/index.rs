@@ -21,7 +21,6 @@ const SEPARATOR: u8 = 0xff;
 
 type Key = SmallVec<[u8; 128]>;
 
-/// An ACL with the id of its metadata record.
 #[derive(Debug)]
 pub struct StoredAcl {
     pub id: Uuid,
@@ -71,7 +70,6 @@ impl AclIndex {
         self.by_principal.along(&key_of(acl)).any(|stored| stored.acl == *acl)
     }
 
-    /// The ACLs that `filter` selects.
     pub fn select(&self, filter: AclFilter<'_>) -> impl Iterator<Item = &Arc<StoredAcl>> {
         let prefix = filter.principal.map(principal_key).unwrap_or_default();
         self.by_principal.below(&prefix).filter(move |stored| filter.matches(&stored.acl))

@@ -114,7 +114,6 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// The resources that an ACL applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourcePattern {
     pub resource_type: ResourceType,
@@ -162,7 +161,6 @@ pub struct AclFields<Text> {
     pub permission: i8,
 }
 
-/// Why an ACL or a filter is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcl {
     #[error("Invalid {what} {code}")]

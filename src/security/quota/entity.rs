@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-/// The kind of name in a part of an [`Entity`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntityType {
     User,

@@ -72,7 +72,6 @@ impl QuotaKey {
         Self::ALL.into_iter().find(|key| key.name() == name)
     }
 
-    /// Whether `entity` can have a quota of this kind.
     pub fn applies_to(self, entity: &Entity) -> bool {
         (self == Self::Connections) == entity.get(EntityType::Ip).is_some()
     }

@@ -97,7 +97,6 @@ impl QuotaTable {
         }
     }
 
-    /// Whether any user or client id has a quota.
     pub fn has_client_quotas(&self) -> bool {
         self.client_quotas > 0
     }

@@ -25,7 +25,6 @@ const LOGIN_HANDLERS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
 ];
 
-/// A mechanism and its credentials.
 #[derive(Clone, Debug)]
 pub struct Login {
     pub mechanism: Mechanism,

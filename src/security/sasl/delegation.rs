@@ -44,7 +44,6 @@ impl DelegationToken {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
-    /// The owner, the requester and the renewers.
     pub fn parties(&self) -> impl Iterator<Item = &Principal> {
         [&self.owner, &self.requester].into_iter().chain(&self.renewers)
     }

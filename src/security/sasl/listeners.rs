@@ -88,7 +88,6 @@ impl SaslListeners {
         self.0.iter().find(|listener| listener.index == index)
     }
 
-    /// The sources of the keys that sign OAUTHBEARER tokens.
     pub fn key_sources(&self) -> impl Iterator<Item = &Arc<KeySource>> {
         let mechanisms = self.0.iter().flat_map(|listener| &listener.mechanisms);
         mechanisms.filter_map(|enabled| match &enabled.start {

@@ -103,7 +103,6 @@ impl LoginModules {
     }
 }
 
-/// Says that PLAIN has no users, and how to add some.
 pub(super) fn no_plain_users(settings: &ListenerSettings<'_>) -> InvalidSetting {
     let reason = format!(
         "PLAIN has no users; set this to `{PLAIN_MODULE} required user_NAME=\"PASSWORD\";`, \

@@ -35,7 +35,6 @@ pub enum Step {
 /// What a client has logged in with, if that is in the metadata and so can be deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StoredCredential {
-    /// The name of a SCRAM user.
     User(String),
     /// The id of a delegation token.
     Token(String),

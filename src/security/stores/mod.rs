@@ -53,7 +53,6 @@ pub(crate) struct Source {
 }
 
 impl StoreSources {
-    /// Reads the stores that `settings` configure.
     pub(crate) fn read(settings: &impl Lookup) -> Result<Self, InvalidSetting> {
         for name in ["ssl.keystore.type", "ssl.truststore.type"] {
             check_type(settings, name)?;
@@ -120,7 +119,6 @@ impl Source {
         self.require_any(self.contents().map(Contents::into_trusted), StoreError::NoCertificate)
     }
 
-    /// Reports a problem with this store.
     pub(crate) fn invalid(&self, reason: impl std::fmt::Display) -> InvalidSetting {
         let reason = match &self.path {
             Some(path) => format!("cannot use {}: {reason}", path.escape_debug()),

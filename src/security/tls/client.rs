@@ -110,7 +110,6 @@ impl ClientTls {
         Self::for_peer(&files, ETCD, keys.as_ref(), trust, true)
     }
 
-    /// For an object store.
     pub fn for_store(authorities: Vec<CertificateDer<'static>>) -> Self {
         Self::for_peer(&NoSettings, STORE, None, Trust::of(authorities), true)
             .expect("the default settings are valid")

@@ -41,7 +41,6 @@ pub struct ServerContext {
     mapping: PrincipalMapping,
 }
 
-/// A valid certificate for which there is no principal.
 #[derive(Debug, thiserror::Error)]
 #[error("no rule of {MAPPING_RULES} matches the client certificate {0}; add a rule or DEFAULT")]
 pub struct UnmappedCertificate(String);

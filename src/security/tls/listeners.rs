@@ -82,7 +82,6 @@ impl TlsListeners {
         Ok(prepared)
     }
 
-    /// Uses the prepared contexts for new connections.
     pub fn install(&self, prepared: Prepared) {
         for (index, context) in prepared.0 {
             if let Some(listener) = self.get(index) {

@@ -17,7 +17,6 @@ use crate::der::Malformed;
 use crate::stores::Source;
 use crate::x509::Certificate;
 
-/// The certificates of a trust store.
 #[derive(Debug, Default)]
 pub(super) struct Trust {
     pub(super) certificates: Vec<CertificateDer<'static>>,

@@ -13,7 +13,6 @@ use crate::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
 
-/// A value with a wire encoding.
 pub trait Wire: Sized {
     fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError>;
 

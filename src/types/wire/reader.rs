@@ -9,13 +9,10 @@ use crate::Uuid;
 /// In every variant, `at` is the byte position of the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A field extends past the end of the input.
     #[error("the request ends inside the field at byte {at}")]
     Truncated { at: usize },
-    /// An element count that cannot fit in the remaining bytes.
     #[error("an array of {count} elements at byte {at} with {remaining} bytes left")]
     Count { count: usize, at: usize, remaining: usize },
-    /// A request has too many array elements in total.
     #[error("more than {limit} array elements in one request")]
     TooManyElements { limit: usize },
     /// A negative length or count other than the null marker.
@@ -26,7 +23,6 @@ pub enum Malformed {
     TextTooLong { len: usize, at: usize },
     #[error("a varint of more than 32 bits at byte {at}")]
     Varint { at: usize },
-    /// A non-nullable field is null.
     #[error("unexpected null at byte {at}")]
     Null { at: usize },
     #[error("a string that is not UTF-8 at byte {at}")]
@@ -70,7 +66,6 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.at
     }
 
-    /// Returns the unread bytes.
     #[inline]
     pub(super) fn rest(&self) -> &'a [u8] {
         &self.bytes[self.at..]
@@ -185,13 +180,11 @@ impl<'a> Reader<'a> {
         self.check_count(count, 2, at)
     }
 
-    /// Skips one tagged field.
     #[inline]
     pub fn skip_tag(&mut self) -> Result<(), Malformed> {
         self.tagged_field().map(|_| ())
     }
 
-    /// Reads one tagged field and returns its tag and value.
     #[inline]
     pub fn tagged_field(&mut self) -> Result<(u32, &'a [u8]), Malformed> {
         let tag = self.varint()?;
@@ -206,7 +199,6 @@ impl<'a> Reader<'a> {
         (0..count).try_for_each(|_| self.skip_tag())
     }
 
-    /// Reads the next `len` bytes.
     #[inline]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], Malformed> {
         let taken = self.rest().get(..len).ok_or(Malformed::Truncated { at: self.at })?;

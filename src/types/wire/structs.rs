@@ -59,12 +59,10 @@ impl<'a> StructReader<'a> {
         Self(Reader::new(bytes, false))
     }
 
-    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.0.rest()
     }
 
-    /// Discards the unread bytes.
     pub fn skip_rest(&mut self) {
         *self = Self::new(&[]);
     }
@@ -275,7 +273,6 @@ impl StructWriter {
         }
     }
 
-    /// Writes an array, calling `element` for each element.
     pub fn array_of<T>(&mut self, elements: &[T], mut element: impl FnMut(&mut Self, &T)) {
         self.len(elements.len());
         for e in elements {

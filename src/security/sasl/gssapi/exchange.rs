@@ -127,7 +127,6 @@ pub(super) trait Acceptor: Debug + Send + Sync {
     fn new_context(&self) -> Box<dyn SecurityContext>;
 }
 
-/// The security context of one login.
 pub(super) trait SecurityContext: Debug + Send + Sync {
     /// `GSS_Accept_sec_context`. Blocks: it reads the keytab and writes the replay cache.
     fn accept(&mut self, token: &[u8]) -> Result<Accepted, String>;

@@ -114,7 +114,6 @@ impl ScramLogin {
 }
 
 impl ServerSignature {
-    /// Checks the server's final message.
     pub(in crate::sasl) fn verify(&self, message: &[u8]) -> Result<(), &'static str> {
         let first = message.split(|byte| *byte == b',').next().unwrap_or_default();
         let signature = first.strip_prefix(b"v=").and_then(|text| STANDARD.decode(text).ok());

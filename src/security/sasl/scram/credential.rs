@@ -40,7 +40,6 @@ pub struct ScramUser {
     pub credential: ScramCredential,
 }
 
-/// Finds the stored credential of a user.
 pub trait Credentials {
     fn find(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
 

@@ -26,7 +26,6 @@ pub struct PasswordCache {
     fingerprints: Mutex<VecDeque<u128>>,
 }
 
-/// A password, and the credentials of its user.
 #[derive(Debug)]
 pub struct PasswordCheck {
     password: Secret,
