@@ -11,8 +11,6 @@
 //! Kafka takes the whole log directory offline.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::str::FromStr;
 
 use highwater_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -85,25 +83,21 @@ pub fn decode_offsets(bytes: &[u8]) -> Result<OffsetCheckpoint, CheckpointError>
 }
 
 pub fn encode_offsets(offsets: &OffsetCheckpoint) -> Vec<u8> {
-    encode(offsets.iter().map(|(key, offset)| {
-        let mut line = String::with_capacity(key.topic.as_str().len() + 24);
-        // Writing to a string cannot fail.
-        let _ = write!(line, "{} {} {}", key.topic, key.partition, offset);
-        line
-    }))
+    encode(offsets.iter().map(|(key, offset)| format!("{} {} {offset}", key.topic, key.partition)))
 }
 
 fn parse_offset(line: &str) -> Option<(TopicPartition, Offset)> {
     let mut words = line.split_whitespace();
-    let topic = TopicName::new(words.next()?).ok()?;
-    let partition = PartitionIndex::new(number(words.next()?)?);
-    let offset = Offset::new(number(words.next()?)?);
-    let whole = words.next().is_none() && partition.get() >= 0 && offset.get() >= 0;
-    whole.then_some((TopicPartition { topic, partition }, offset))
+    let name = partition_from_fields(words.next()?, words.next()?)?;
+    let offset = Offset::new(words.next()?.parse().ok()?);
+    let whole = words.next().is_none() && name.partition.get() >= 0 && offset.get() >= 0;
+    whole.then_some((name, offset))
 }
 
-fn number<N: FromStr>(text: &str) -> Option<N> {
-    text.parse().ok()
+/// Parses a partition that a line of a text file names in two fields.
+pub(crate) fn partition_from_fields(topic: &str, index: &str) -> Option<TopicPartition> {
+    let partition = PartitionIndex::new(index.parse().ok()?);
+    Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition })
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The errors of opening a log directory.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use highwater_env::{LockError, is_out_of_descriptors};
 use highwater_types::BrokerId;
@@ -56,6 +56,11 @@ pub enum OpenDirectoryError {
 }
 
 impl OpenDirectoryError {
+    /// Returns the conversion for an I/O error at `path`.
+    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+
     /// True if the process ran out of file descriptors. This fails startup, because a healthy
     /// directory would otherwise stay offline until the next restart.
     pub fn is_out_of_descriptors(&self) -> bool {

@@ -14,7 +14,7 @@ use highwater_types::{BrokerId, DirectoryId, TopicPartition};
 
 use super::directory_name::DirectoryName;
 use super::error::OpenDirectoryError;
-use super::log_directory::{Identity, LOCK_FILE, LogDirectory, Origin, read};
+use super::log_directory::{Identity, LOCK_FILE, LogDirectory, read};
 use super::meta_properties::{MetaProperties, MetaPropertiesError};
 use super::{CleanShutdown, LastShutdown};
 
@@ -59,7 +59,7 @@ impl FoundDirectory {
             marker: None,
             assumed_id: None,
         };
-        if files.stat(path).map_err(|source| found.io_error(source))?.is_none() {
+        if files.stat(path).map_err(OpenDirectoryError::io(path))?.is_none() {
             return Ok(found);
         }
         found.lock = Some(LockedFile::take(env, path)?);
@@ -156,14 +156,14 @@ impl FoundDirectory {
     ) -> Result<Identity, OpenDirectoryError> {
         let random = self.env.random.as_ref();
         let found = self.meta.as_ref();
-        let origin = if found.is_some() { Origin::Existing } else { Origin::Formatted };
+        let is_new = found.is_none();
         let cluster_id = match (found, cluster_id) {
             (Some(meta), _) => meta.cluster_id.clone(),
             (None, Some(given)) => given.to_owned(),
             (None, None) => random.uuid().to_string(),
         };
         if let Some(directory_id) = self.stored_id() {
-            return Ok(Identity { cluster_id, directory_id, origin });
+            return Ok(Identity { cluster_id, directory_id, is_new });
         }
         let directory_id = directory_id.or(self.assumed_id).unwrap_or_else(|| random.uuid());
         let meta = MetaProperties {
@@ -172,11 +172,10 @@ impl FoundDirectory {
             directory_id: Some(directory_id),
         };
         self.write(&meta)?;
-        if origin == Origin::Existing {
-            let synced = self.env.files.sync_dir(&self.path);
-            synced.map_err(|source| self.io_error(source))?;
+        if !is_new {
+            self.env.files.sync_dir(&self.path).map_err(OpenDirectoryError::io(&self.path))?;
         }
-        Ok(Identity { cluster_id, directory_id, origin })
+        Ok(Identity { cluster_id, directory_id, is_new })
     }
 
     /// Reads `meta.properties`, which must belong to this node. Returns `None` if the directory may
@@ -189,11 +188,8 @@ impl FoundDirectory {
         };
         let meta = MetaProperties::decode(&bytes).map_err(|e| to_open_error(path.clone(), &e))?;
         if meta.node_id != self.node_id {
-            return Err(OpenDirectoryError::OtherNode {
-                path,
-                found: meta.node_id,
-                configured: self.node_id,
-            });
+            let configured = self.node_id;
+            return Err(OpenDirectoryError::OtherNode { path, found: meta.node_id, configured });
         }
         Ok(Some(meta))
     }
@@ -228,11 +224,7 @@ impl FoundDirectory {
             file.sync()?;
             files.rename(&temporary, &path)
         };
-        write().map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })
-    }
-
-    fn io_error(&self, source: io::Error) -> OpenDirectoryError {
-        OpenDirectoryError::Io { path: self.path.clone(), source }
+        write().map_err(OpenDirectoryError::io(&path))
     }
 }
 
@@ -261,8 +253,7 @@ struct LockedFile {
 impl LockedFile {
     fn take(env: &Env, directory: &Path) -> Result<Self, OpenDirectoryError> {
         let path = directory.join(LOCK_FILE);
-        let stat = env.files.stat(&path);
-        let stat = stat.map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
+        let stat = env.files.stat(&path).map_err(OpenDirectoryError::io(&path))?;
         let lock = env.files.lock(&path).map_err(|source| OpenDirectoryError::Lock {
             directory: directory.to_owned(),
             source,
@@ -291,7 +282,7 @@ impl Drop for LockedFile {
 
 /// Creates the directory and its missing ancestors, and syncs their parents.
 fn create_durably(files: &dyn FileSystem, path: &Path) -> Result<(), OpenDirectoryError> {
-    let io_error = |source| OpenDirectoryError::Io { path: path.to_owned(), source };
+    let io_error = OpenDirectoryError::io(path);
     if files.stat(path).map_err(io_error)?.is_some() {
         return Ok(());
     }
@@ -322,9 +313,7 @@ pub(crate) fn list_directories(
     files: &dyn FileSystem,
     path: &Path,
 ) -> Result<Vec<(String, DirectoryName)>, OpenDirectoryError> {
-    let entries = files
-        .list(path)
-        .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })?;
+    let entries = files.list(path).map_err(OpenDirectoryError::io(path))?;
     let parsed = entries.into_iter().filter_map(|entry| {
         let kind = DirectoryName::parse(&entry.name);
         // A dangling symlink still represents its partition, which is then offline.

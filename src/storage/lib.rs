@@ -29,16 +29,14 @@ pub mod remote;
 mod segment_lists;
 pub mod space_reserve;
 
-pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};
 pub use clean_shutdown::CleanShutdown;
-pub use directory_name::deleted_stem;
 pub use directory_name::{
-    DirectoryName, JOURNAL_GUARD, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name,
-    stray_name,
+    DirectoryName, JOURNAL_GUARD, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, deleted_stem,
+    future_name, stray_name,
 };
 pub use error::OpenDirectoryError;
-pub use log_directory::{Checkpoint, LastShutdown, LogDirectory};
-pub use log_directory::{LOCK_FILE, UNFINISHED_COPY_FILE};
+pub use inspect::FoundDirectory;
+pub use log_directory::{Checkpoint, LOCK_FILE, LastShutdown, LogDirectory, UNFINISHED_COPY_FILE};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
 pub use segment_lists::ListedSegment;

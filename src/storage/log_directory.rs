@@ -81,15 +81,8 @@ pub enum LastShutdown {
 pub(super) struct Identity {
     pub(super) cluster_id: String,
     pub(super) directory_id: DirectoryId,
-    pub(super) origin: Origin,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// `meta.properties` already existed.
-    Existing,
     /// The directory was just formatted.
-    Formatted,
+    pub(super) is_new: bool,
 }
 
 /// A log directory that this process owns.
@@ -116,10 +109,8 @@ impl LogDirectory {
         names: Vec<(String, DirectoryName)>,
         identity: &Identity,
     ) -> Result<Self, OpenDirectoryError> {
-        let last_shutdown = match identity.origin {
-            Origin::Formatted => LastShutdown::Fresh,
-            Origin::Existing => take_clean_shutdown(env, path)?,
-        };
+        let last_shutdown =
+            if identity.is_new { LastShutdown::Fresh } else { take_clean_shutdown(env, path)? };
         let mut partitions = Vec::new();
         let mut pending_deletion = Vec::new();
         let mut future_logs = Vec::new();
@@ -195,8 +186,7 @@ impl LogDirectory {
 
     pub fn has_checkpoint(&self, kind: Checkpoint) -> Result<bool, OpenDirectoryError> {
         let path = self.path.join(kind.file_name());
-        let stat = self.env.files.stat(&path);
-        stat.map(|stat| stat.is_some()).map_err(|source| OpenDirectoryError::Io { path, source })
+        Ok(self.env.files.stat(&path).map_err(OpenDirectoryError::io(&path))?.is_some())
     }
 
     /// Deletes a corrupt checkpoint.
@@ -233,7 +223,7 @@ fn take_clean_shutdown(env: &Env, directory: &Path) -> Result<LastShutdown, Open
         return Ok(LastShutdown::Unclean);
     };
     let removed = files.remove_file(&path).and_then(|()| files.sync_dir(directory));
-    removed.map_err(|source| OpenDirectoryError::Io { path, source })?;
+    removed.map_err(OpenDirectoryError::io(&path))?;
     Ok(LastShutdown::Clean(CleanShutdown::decode(&bytes)))
 }
 
@@ -257,7 +247,7 @@ pub(super) fn read(
     files: &dyn FileSystem,
     path: &Path,
 ) -> Result<Option<Vec<u8>>, OpenDirectoryError> {
-    files.read(path).map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })
+    files.read(path).map_err(OpenDirectoryError::io(path))
 }
 
 #[cfg(test)]

@@ -17,9 +17,10 @@ use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode, write_atomically};
 use highwater_observe::error;
-use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, Uuid};
+use highwater_types::{Offset, TopicId, TopicName, TopicPartition, Uuid};
 
 use crate::OffsetCheckpoint;
+use crate::checkpoint_file::partition_from_fields;
 use crate::checksum::crc32c;
 
 const FILE_NAME: &str = "highwater-log-start-offsets";
@@ -120,12 +121,8 @@ fn decode_entry(line: &str) -> Option<(TopicPartition, (TopicId, Offset))> {
     let [id, topic, partition, offset] = line.split(' ').collect::<Vec<_>>()[..] else {
         return None;
     };
-    let topic = TopicName::new(topic).ok()?;
-    let partition = PartitionIndex::new(partition.parse().ok()?);
-    Some((
-        TopicPartition { topic, partition },
-        (id.parse().ok()?, Offset::new(offset.parse().ok()?)),
-    ))
+    let name = partition_from_fields(topic, partition)?;
+    Some((name, (id.parse().ok()?, Offset::new(offset.parse().ok()?))))
 }
 
 #[cfg(test)]
@@ -133,6 +130,7 @@ mod tests {
     use std::sync::Arc;
 
     use highwater_env::{Disk, Overlay};
+    use highwater_types::PartitionIndex;
 
     use super::*;
 

@@ -21,9 +21,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_env::{File, FileSystem, OpenMode, is_path_error, write_atomically};
 use highwater_observe::{error, warn};
-use highwater_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
+use highwater_types::{TopicId, TopicPartition};
 use parking_lot::Mutex;
 
+use crate::checkpoint_file::partition_from_fields;
 use crate::checksum;
 use crate::segment_lists::{Change, ListedSegment, NO_EPOCH, SegmentLists};
 
@@ -291,11 +292,8 @@ impl Manifest {
         let mut state = self.state.lock();
         state.entries.retain(|partition, topic| keep(partition, *topic));
         state.segments.logs.retain(|partition, (topic, _)| keep(partition, *topic));
-        if state.lines <= 2 * (state.entries.len() + state.segments.logs.len()) + OBSOLETE_LINES_MIN
-        {
-            return Ok(());
-        }
-        self.rewrite(&mut state)
+        let lines_max = 2 * (state.entries.len() + state.segments.logs.len()) + OBSOLETE_LINES_MIN;
+        if state.lines <= lines_max { Ok(()) } else { self.rewrite(&mut state) }
     }
 
     /// Removes every line with one of these ids from the file. Blocks.
@@ -373,15 +371,13 @@ fn verified_fields(line: &[u8]) -> Option<Vec<&str>> {
 
 fn decode_entry(fields: &[&str]) -> Option<(TopicPartition, TopicId)> {
     let [VERSION, id, topic, partition] = fields[..] else { return None };
-    let topic = TopicName::new(topic).ok()?;
-    let partition = PartitionIndex::new(partition.parse().ok()?);
-    Some((TopicPartition { topic, partition }, id.parse().ok()?))
+    Some((partition_from_fields(topic, partition)?, id.parse().ok()?))
 }
 
 #[cfg(test)]
 mod tests {
     use highwater_env::{Disk, Random, SeededRandom};
-    use highwater_types::{Offset, Uuid};
+    use highwater_types::{Offset, PartitionIndex, TopicName, Uuid};
 
     use super::*;
 

@@ -41,11 +41,6 @@ impl MirroredFile {
         Self { name, sequence: 0, first: 0, is_mirrored: false }
     }
 
-    /// The file names of the copies.
-    pub(crate) fn copies(name: &str) -> [String; 2] {
-        [0, 1].map(|copy| format!("{name}.{copy}"))
-    }
-
     /// Returns the content, or `None` if the file was never written completely.
     pub fn read(
         files: &dyn FileSystem,
@@ -59,15 +54,9 @@ impl MirroredFile {
             let valid = (0..2).filter_map(|copy| Some((copy, decoded[copy]?)));
             match valid.max_by_key(|(_, (sequence, _))| *sequence) {
                 Some((copy, (sequence, content))) => {
-                    return Ok(Some((
-                        Self {
-                            name,
-                            sequence,
-                            first: 1 - copy,
-                            is_mirrored: decoded[0] == decoded[1],
-                        },
-                        content.to_vec(),
-                    )));
+                    let is_mirrored = decoded[0] == decoded[1];
+                    let file = Self { name, sequence, first: 1 - copy, is_mirrored };
+                    return Ok(Some((file, content.to_vec())));
                 }
                 // The second copy is created after the first has been synced.
                 None if copies[1].is_none() => return Ok(None),
@@ -133,7 +122,7 @@ impl MirroredFile {
     }
 
     fn paths(&self, directory: &Path) -> [PathBuf; 2] {
-        Self::copies(self.name).map(|name| directory.join(name))
+        [0, 1].map(|copy| directory.join(format!("{}.{copy}", self.name)))
     }
 }
 

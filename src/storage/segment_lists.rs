@@ -14,7 +14,9 @@ use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
 
-use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use highwater_types::{Offset, TopicId, TopicPartition};
+
+use crate::checkpoint_file::partition_from_fields;
 
 const VERSION: &str = "2";
 const RUN: &str = "run";
@@ -114,10 +116,7 @@ impl Change {
             }),
             [VERSION, id, topic, partition, from, to, added @ ..] => Some(Self::Log {
                 topic: id.parse().ok()?,
-                name: TopicPartition {
-                    topic: TopicName::new(topic).ok()?,
-                    partition: PartitionIndex::new(partition.parse().ok()?),
-                },
+                name: partition_from_fields(topic, partition)?,
                 kept: parse_offset(from)?..parse_offset(to)?,
                 added: added.iter().map(|field| parse_segment(field)).collect::<Option<_>>()?,
             }),

@@ -94,7 +94,6 @@ impl Admitted {
         let (file, known) = found.unzip();
         let url = store.url().to_string();
         let in_use = known.as_ref().filter(|known| !known.claims.is_empty());
-        let unreadable = |error| format!("{error}; check the endpoint and the credentials");
         // Startup does not wait long for a store that the node can do without.
         let marker = Marker::read_within(&store, Patience::SHORT);
         let lacks_marker = matches!(marker, Ok(None));
@@ -118,19 +117,10 @@ impl Admitted {
             }
             (Err(error), _) => return Err(unreadable(error)),
         };
-        if state.is_none() {
-            check::run(&store, env.random.as_ref(), |_, _| ()).map_err(|failure| {
-                format!(
-                    "{failure}; check that the bucket exists, and run `highwater store check {url}`"
-                )
-            })?;
-            if let Some(reason) = find_other_owner(&store, node.topics).map_err(unreadable)? {
-                return Err(reason);
-            }
-        }
         let state = match state {
             Some(state) => State { url, ..state },
             None => {
+                check_unused(env, &store, node.topics)?;
                 let store_id = env.random.uuid().to_string();
                 State { url, store_id, claims: Vec::new(), origin: None }
             }
@@ -187,12 +177,10 @@ impl Admitted {
             env.files.open(&self.directory.join(LOCK_FILE), OpenMode::CreateOrKeep)?;
             // The directory comes first: a marker that it does not know would be refused.
             self.file.write(env.files.as_ref(), &self.directory, &self.state.encode())?;
-            Marker {
-                cluster_id: cluster_id.to_owned(),
-                store_id: self.state.store_id.clone(),
-                is_of_cluster: false,
-            }
-            .write(&self.store)?;
+            let store_id = self.state.store_id.clone();
+            let marker =
+                Marker { cluster_id: cluster_id.to_owned(), store_id, is_of_cluster: false };
+            marker.write(&self.store)?;
         }
         let Self { store, directory, file, state, .. } = self;
         let claim = Mutex::new(Claim { file, state, renewed_at: None, last_renewal: 0 });
@@ -207,6 +195,19 @@ impl Admitted {
             was_confirmed: false.into(),
         })
     }
+}
+
+/// Fails unless a store without a marker works, and has nothing of another node. Blocks.
+fn check_unused(env: &Env, store: &Store, own_topics: &[TopicId]) -> Result<(), String> {
+    check::run(store, env.random.as_ref(), |_, _| ()).map_err(|failure| {
+        let url = store.url();
+        format!("{failure}; check that the bucket exists, and run `highwater store check {url}`")
+    })?;
+    find_other_owner(store, own_topics).map_err(unreadable)?.map_or(Ok(()), Err)
+}
+
+fn unreadable(error: StoreError) -> String {
+    format!("{error}; check the endpoint and the credentials")
 }
 
 /// The link between a running node and its store.
@@ -297,11 +298,8 @@ impl Binding {
         let pending = claim.state.claims.last().filter(|own| Some(*own) > newest).cloned();
         let next = pending.unwrap_or_else(|| {
             let generation = newest.and_then(|name| generation_of(name)).unwrap_or(0);
-            format!(
-                "{CLAIMS}/{:016x}-{:016x}",
-                generation.saturating_add(1),
-                self.env.random.next_u64()
-            )
+            let random = self.env.random.next_u64();
+            format!("{CLAIMS}/{:016x}-{random:016x}", generation.saturating_add(1))
         });
         claim.state.claims = newest.into_iter().chain([&next]).cloned().collect();
         claim.state.origin = self.origin;

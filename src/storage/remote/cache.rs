@@ -225,11 +225,8 @@ impl BlockCache {
         let is_known =
             state.entries.contains_key(&key) || state.queued.iter().any(|queued| queued.key == key);
         if !is_known && state.queued.len() < 2 * self.downloads_max {
-            state.queued.push_back(QueuedBlock {
-                key,
-                object: block.object.to_owned(),
-                range: block.range.clone(),
-            });
+            let object = block.object.to_owned();
+            state.queued.push_back(QueuedBlock { key, object, range: block.range.clone() });
             self.start_queued(&mut state);
         }
     }
@@ -395,11 +392,10 @@ impl State {
         self.downloads += 1;
         self.bytes += bytes;
         self.unread_bytes += if is_unread { bytes } else { 0 };
-        self.entries.insert(
-            key,
-            Entry { file_number: self.counter, bytes, is_unread, verified: 0..0, outcome: None },
-        );
-        self.counter
+        let file_number = self.counter;
+        let entry = Entry { file_number, bytes, is_unread, verified: 0..0, outcome: None };
+        self.entries.insert(key, entry);
+        file_number
     }
 
     fn end_download(&mut self, key: Key, result: Result<(), StoreError>) {

@@ -73,13 +73,6 @@ impl Client {
         Ok(Self { store: Arc::new(store), directory: Some(path.into()) })
     }
 
-    fn read_error_converter(&self) -> fn(object_store::Error) -> StoreError {
-        match self.directory {
-            Some(_) => read_error_of_directory,
-            None => read_error_of_bucket,
-        }
-    }
-
     /// `LocalFileSystem` creates everything with the modes that the umask allows, so the top folder
     /// of an object must keep other users out. The root is the operator's.
     fn restrict_top_folder(&self, name: &str) -> Request<()> {
@@ -208,12 +201,11 @@ fn check_s3_variables(builder: &AmazonS3Builder) -> Result<(), StoreError> {
     };
     let is_word = |text: &str| text.chars().all(|c| c.is_ascii_graphic());
     let is_line = |text: &str| !text.contains(char::is_control);
-    let check = |key, name: &str, is_valid: fn(&str) -> bool, expected: &str| match builder
-        .get_config_value(&key)
-        .is_none_or(|value| is_valid(&value))
-    {
-        true => Ok(()),
-        false => Err(StoreError::Rejected(format!("{name} must be {expected}"))),
+    let check = |key, name: &str, is_valid: fn(&str) -> bool, expected: &str| {
+        if builder.get_config_value(&key).is_some_and(|value| !is_valid(&value)) {
+            return Err(StoreError::Rejected(format!("{name} must be {expected}")));
+        }
+        Ok(())
     };
     let url = "a URL that starts with http:// or https://";
     let line = "one line, without a newline";
@@ -246,7 +238,6 @@ impl Objects for Client {
 
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
         let (store, path) = self.locate(name);
-        let convert = self.read_error_converter();
         let is_directory = self.directory.is_some();
         Box::pin(async move {
             let is_from_start = range.start == 0;
@@ -260,7 +251,8 @@ impl Objects for Client {
                 && (is_directory || has_code(&error, ["InvalidRange"]));
             match may_be_empty && store.head(&path).await.is_ok_and(|found| found.size == 0) {
                 true => Ok(Bytes::new()),
-                false => Err(convert(error)),
+                false if is_directory => Err(read_error_of_directory(error)),
+                false => Err(read_error_of_bucket(error)),
             }
         })
     }

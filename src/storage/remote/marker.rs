@@ -34,10 +34,11 @@ impl Marker {
                 is_of_cluster: object["etcd"] == true,
             })
         });
-        let unknown = || {
-            format!("the object `{MARKER}` is damaged, or from another program or a newer release")
-        };
-        marker.map(Some).ok_or_else(|| StoreError::Rejected(unknown()))
+        marker.map(Some).ok_or_else(|| {
+            StoreError::Rejected(format!(
+                "the object `{MARKER}` is damaged, or from another program or a newer release"
+            ))
+        })
     }
 
     /// Blocks.

@@ -58,8 +58,7 @@ use highwater_env::{ByteBudget, Env, Pool};
 use parking_lot::Mutex;
 
 pub(crate) use self::binding::Binding;
-pub use self::binding::suspend_deletions;
-pub use self::binding::{Admitted, NodeFacts, bound_url, find_other_owner};
+pub use self::binding::{Admitted, NodeFacts, bound_url, find_other_owner, suspend_deletions};
 pub use self::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
 pub use self::marker::Marker;
 pub use self::memory::MemoryStore;
@@ -97,7 +96,7 @@ pub struct RemoteStorage {
 }
 
 impl RemoteStorage {
-    /// For a single node. `cache` is a log directory and a size; its cache is emptied. Blocks.
+    /// For a single node. The block cache in `log_dir` is emptied. Blocks.
     pub fn new(
         env: &Env,
         binding: Binding,

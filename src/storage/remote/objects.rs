@@ -68,6 +68,16 @@ impl Patience {
     }
 }
 
+/// Fails a request that has not ended after `timeout`.
+pub(super) async fn within<T>(
+    clock: &dyn Clock,
+    timeout: Duration,
+    request: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, StoreError> {
+    let result = clock.timeout(timeout, request).await;
+    result.map_err(|_| StoreError::Unavailable(format!("no response within {timeout:?}")))?
+}
+
 /// The full names of the direct children of a folder.
 #[derive(Debug, Default)]
 pub struct Listing {

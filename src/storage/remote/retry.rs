@@ -148,17 +148,13 @@ impl Retrying {
         let (head, body) = self.client.execute(request.clone()).await?.into_parts();
         if head.status.is_success() && request.headers().contains_key("range") {
             let idle = Box::pin(self.clock.sleep(BODY_IDLE_MAX));
-            return Ok(HttpResponse::from_parts(
-                head,
-                HttpResponseBody::new(Watched { body, idle }),
-            ));
+            let body = HttpResponseBody::new(Watched { body, idle });
+            return Ok(HttpResponse::from_parts(head, body));
         }
         let body = body.bytes().await?;
         if head.status == 404 && Mistake::TakeAny404ForTheEnd.is_planted() {
-            return Ok(HttpResponse::from_parts(
-                head,
-                Bytes::from("<Code>NoSuchKey</Code>").into(),
-            ));
+            let body = Bytes::from("<Code>NoSuchKey</Code>");
+            return Ok(HttpResponse::from_parts(head, body.into()));
         }
         match self.fault_in(request, head.status.as_u16(), &body) {
             Some(fault) => Err(HttpError::new(HttpErrorKind::Unknown, fault)),

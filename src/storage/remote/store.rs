@@ -13,7 +13,7 @@ use highwater_config::{StoreUrl, WalStoreSettings, WalStoreUrl};
 use highwater_env::{Clock, IoRuntime, Shutdown, SystemClock};
 use highwater_observe::{StoreMetrics, StoreOperation};
 
-use super::objects::{Listing, Objects, Patience, Request, StoreError};
+use super::objects::{Listing, Objects, Patience, Request, StoreError, within};
 use super::small_object::SMALL_BYTES_MAX;
 use super::wal_store::WalStore;
 
@@ -209,12 +209,10 @@ impl Store {
         let sized = Vec::from_iter(objects.into_iter().zip(sizes).filter(|(_, size)| *size >= len));
         let mut tails = Vec::with_capacity(sized.len());
         for chunk in sized.chunks(IN_FLIGHT_MAX) {
-            let start = |(name, size): &(String, u64)| {
+            let requests = Vec::from_iter(chunk.iter().map(|(name, size)| {
                 self.start(StoreOperation::Get, self.objects.get(name, size - len..*size))
-            };
-            for (request, (name, size)) in
-                Vec::from_iter(chunk.iter().map(start)).into_iter().zip(chunk)
-            {
+            }));
+            for (request, (name, size)) in requests.into_iter().zip(chunk) {
                 // A copy, because a response may keep a much larger buffer.
                 tails.push((name.clone(), *size, request.wait()?.to_vec()));
             }
@@ -314,10 +312,6 @@ impl Store {
         request: Request<T>,
     ) -> Request<T> {
         let clock = Arc::clone(&self.clock);
-        Box::pin(async move {
-            let silent =
-                |_| Err(StoreError::Unavailable(format!("no response within {timeout:?}")));
-            clock.timeout(timeout, request).await.unwrap_or_else(silent)
-        })
+        Box::pin(async move { within(clock.as_ref(), timeout, request).await })
     }
 }

@@ -42,20 +42,17 @@ impl Entry {
 
     /// A missing or damaged entry is an error of the kind `InvalidData`.
     pub fn read(store: &Store, id: EntryId) -> io::Result<Self> {
+        let name = id.to_string();
         let mut entry = Self::default();
-        let random = read_object(store, id.to_string(), &mut |section| {
+        let random = read_object(store, name.clone(), &mut |section| {
             match section? {
                 Section::Metadata { offsets, bytes } => {
-                    entry.changes = Some((offsets, bytes.into()))
+                    entry.changes = Some((offsets, bytes.into()));
                 }
                 Section::MetadataSnapshot { end, bytes, .. } => {
                     entry.snapshot = Some((end, bytes.into()));
                 }
-                _ => {
-                    return Err(
-                        format::damaged(&id.to_string(), "it holds more than metadata").into()
-                    );
-                }
+                _ => return Err(format::damaged(&name, "it holds more than metadata").into()),
             }
             Ok(())
         })?;

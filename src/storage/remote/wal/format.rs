@@ -320,11 +320,8 @@ impl Decoder<'_> {
     /// The buffer grows only as bytes arrive, because `len` may be damaged.
     fn read(&mut self, len: usize) -> Result<(), Stop> {
         let read = (&mut self.source).take(len as u64).read_to_end(&mut self.buffer);
-        if read.map_err(Stop::Failed)? < len {
-            Err(Stop::Damaged("it is truncated"))
-        } else {
-            Ok(())
-        }
+        let is_whole = read.map_err(Stop::Failed)? == len;
+        if is_whole { Ok(()) } else { Err(Stop::Damaged("it is truncated")) }
     }
 }
 

@@ -27,7 +27,7 @@ use highwater_env::Mistake;
 pub use self::entry::Entry;
 pub use self::format::{Adoption, Damage, LogId, LogState, Section};
 pub use self::replay::{read_adopted, replay};
-pub use self::source::{Cut, Extent, SourceWal, newest_summary};
+pub use self::source::{Cut, Extent, SourceWal};
 pub use self::write::{LogObject, PendingPut, Place, PutOutcome, SummaryWriter};
 pub use super::wal_names::{AdoptedId, EntryId, IN_FLIGHT_MAX, SummaryId, WalId};
 use super::{Store, StoreError, wal_names as names};
@@ -42,8 +42,17 @@ pub fn list(store: &Store) -> Result<Vec<WalId>, StoreError> {
 
 /// Blocks.
 pub fn has_summary(store: &Store, summary: SummaryId) -> Result<bool, StoreError> {
-    let objects = store.list(&summary.wal.to_string())?.objects;
-    Ok(objects.iter().any(|name| SummaryId::parse(name) == Some(summary)))
+    Ok(summaries(store, summary.wal)?.any(|listed| listed == summary))
+}
+
+/// Blocks.
+pub fn newest_summary(store: &Store, wal: WalId) -> Result<Option<SummaryId>, StoreError> {
+    Ok(summaries(store, wal)?.max())
+}
+
+fn summaries(store: &Store, wal: WalId) -> Result<impl Iterator<Item = SummaryId>, StoreError> {
+    let objects = store.list(&wal.to_string())?.objects;
+    Ok(objects.into_iter().filter_map(|name| SummaryId::parse(&name)))
 }
 
 /// Deletes what a committed summary has replaced: the older summaries and adopted logs, and the log

@@ -73,14 +73,12 @@ impl<'a> Rows<'a> {
         if !self.read_ahead.contains_key(&number) {
             let mut run = Sizes::new();
             let mut bytes = 0;
-            for next in
-                (number..=u64::MAX).take((READS_AHEAD * wal_store.objects_per_read()) as usize)
-            {
-                let size = self
-                    .sizes
-                    .get(&next)
-                    .filter(|size| run.is_empty() || bytes + **size <= READ_BYTES_MAX);
-                let Some(&size) = size else { break };
+            let objects_max = (READS_AHEAD * wal_store.objects_per_read()) as usize;
+            for next in (number..=u64::MAX).take(objects_max) {
+                let Some(&size) = self.sizes.get(&next) else { break };
+                if !run.is_empty() && bytes + size > READ_BYTES_MAX {
+                    break;
+                }
                 bytes += size;
                 run.insert(next, size);
             }

@@ -4,8 +4,9 @@ use std::io;
 
 use super::format::Visit;
 use super::replay::{read_object, read_summary, replay, replay_within};
+use super::{newest_summary, summaries};
+use crate::remote::Store;
 use crate::remote::wal_names::{SummaryId, WalId, number_of};
-use crate::remote::{Store, StoreError};
 
 /// A write-ahead log, and the summary from which it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +68,7 @@ impl SourceWal {
 
     /// Returns the same log from the summary before this one, if that still exists. Blocks.
     pub fn earlier(self, store: &Store) -> io::Result<Option<Self>> {
-        let objects = store.list(&self.0.wal.to_string())?.objects;
-        let summaries = objects.iter().filter_map(|name| SummaryId::parse(name));
-        Ok(summaries.filter(|summary| *summary < self.0).max().map(Self))
+        Ok(summaries(store, self.0.wal)?.filter(|summary| *summary < self.0).max().map(Self))
     }
 
     /// Returns what [`replay`] does, or 0 for the summary alone. Blocks.
@@ -85,10 +84,4 @@ impl SourceWal {
             }
         }
     }
-}
-
-/// Blocks.
-pub fn newest_summary(store: &Store, wal: WalId) -> Result<Option<SummaryId>, StoreError> {
-    let objects = store.list(&wal.to_string())?.objects;
-    Ok(objects.iter().filter_map(|name| SummaryId::parse(name)).max())
 }

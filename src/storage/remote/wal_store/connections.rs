@@ -26,6 +26,7 @@ use tokio_rustls::TlsConnector;
 use super::postgres::column;
 use crate::remote::StoreError;
 use crate::remote::connector::read_authorities;
+use crate::remote::objects::within;
 use crate::remote::wal_names::IN_FLIGHT_MAX;
 
 /// For one server, including the login.
@@ -132,14 +133,7 @@ impl Connections {
         let mut reasons = Vec::new();
         let mut is_rejected = false;
         for server in (first..).take(self.servers.len()).map(|next| next % self.servers.len()) {
-            let silent =
-                |_| Err(StoreError::Unavailable(format!("no response within {CONNECT_TIMEOUT:?}")));
-            match self
-                .clock
-                .timeout(CONNECT_TIMEOUT, self.connect(server))
-                .await
-                .unwrap_or_else(silent)
-            {
+            match within(self.clock.as_ref(), CONNECT_TIMEOUT, self.connect(server)).await {
                 Ok(connection) => {
                     self.preferred.store(server, Ordering::Relaxed);
                     return Ok(connection);
@@ -203,9 +197,8 @@ impl Connections {
                 return Err(StoreError::Rejected(reason.to_owned()));
             }
             _ => {
-                return Err(StoreError::Unavailable(
-                    "it has not accepted the connection".to_owned(),
-                ));
+                let reason = "it has not accepted the connection";
+                return Err(StoreError::Unavailable(reason.to_owned()));
             }
         }
         let name = ServerName::try_from(host.clone());
@@ -229,10 +222,8 @@ impl Busy<'_> {
     ) -> Result<T, StoreError> {
         let value = result.map_err(classify)?;
         if let Some(warning) = connection.warning.lock().take() {
-            return Err(StoreError::Unavailable(format!(
-                "it has warned: {}",
-                warning.escape_debug()
-            )));
+            let reason = format!("it has warned: {}", warning.escape_debug());
+            return Err(StoreError::Unavailable(reason));
         }
         self.server = None;
         let mut idle = self.pool.idle.lock();

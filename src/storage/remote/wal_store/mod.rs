@@ -20,7 +20,7 @@ use bytes::Bytes;
 use highwater_config::{PostgresUrl, WalStoreSettings};
 use highwater_env::{Clock, IoRuntime};
 
-use super::objects::{Objects, Request, StoreError};
+use super::objects::{Objects, Request, StoreError, within};
 use super::wal_names::WalId;
 
 /// For each request. A server that waits for its standby, or is frozen, gives no error.
@@ -86,9 +86,7 @@ impl WalStore {
         let store = Self::in_postgres(settings, url, Arc::clone(&clock))?;
         let runtime = IoRuntime::start("store", 1)
             .map_err(|error| StoreError::Unavailable(format!("cannot start a thread: {error}")))?;
-        let status =
-            runtime.block_on(async { clock.timeout(TIMEOUT, store.backend.status()).await });
-        status.map_err(|_| StoreError::Unavailable(format!("no response within {TIMEOUT:?}")))?
+        runtime.block_on(async { within(clock.as_ref(), TIMEOUT, store.backend.status()).await })
     }
 
     /// Makes a log that names another WAL store damaged, instead of unreadable.

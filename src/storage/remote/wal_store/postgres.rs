@@ -99,7 +99,7 @@ impl Backend for Postgres {
     fn status(&self) -> Request<Status> {
         let connections = Arc::clone(&self.0);
         Box::pin(async move {
-            let server = first(connections.query(DESCRIBE_SERVER, &[]).await?)?;
+            let server = describe_server(&connections).await?;
             let status = Status {
                 run: column(&server, 2)?,
                 is_synchronous: column(&server, 3)?,
@@ -160,11 +160,11 @@ impl Backend for Postgres {
             expect_same_run(&connections.query(CONFIRM, &[(&run as _, Type::TEXT)]).await?)?;
             let mut sizes = Sizes::new();
             for row in &rows {
-                let object = column::<Option<i64>>(row, 0)?.zip(column::<Option<i32>>(row, 1)?);
-                sizes
-                    .extend(object.map(|(number, size)| {
-                        (number.cast_unsigned(), size.unsigned_abs().into())
-                    }));
+                let number: Option<i64> = column(row, 0)?;
+                let size: Option<i32> = column(row, 1)?;
+                if let Some((number, size)) = number.zip(size) {
+                    sizes.insert(number.cast_unsigned(), size.unsigned_abs().into());
+                }
             }
             Ok(Some(sizes))
         })
@@ -216,7 +216,7 @@ fn expect_same_run(written: &[Row]) -> Result<(), StoreError> {
 }
 
 async fn has_tables(connections: &Connections) -> Result<bool, StoreError> {
-    column(&first(connections.query(DESCRIBE_SERVER, &[]).await?)?, 0)
+    column(&describe_server(connections).await?, 0)
 }
 
 async fn with_marker(connections: &Connections, status: Status) -> Result<Status, StoreError> {
@@ -229,10 +229,9 @@ async fn with_marker(connections: &Connections, status: Status) -> Result<Status
     Ok(Status { owner: Some(column(marker, 2)?), ids, ..status })
 }
 
-fn first(rows: Vec<Row>) -> Result<Row, StoreError> {
-    rows.into_iter()
-        .next()
-        .ok_or_else(|| StoreError::Unavailable("a query has no result".to_owned()))
+async fn describe_server(connections: &Connections) -> Result<Row, StoreError> {
+    let row = connections.query(DESCRIBE_SERVER, &[]).await?.into_iter().next();
+    row.ok_or_else(|| StoreError::Unavailable("a query has no result".to_owned()))
 }
 
 pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, StoreError> {
