@@ -31,20 +31,21 @@ pub fn is_divergence_mark(name: &str) -> bool {
 }
 
 pub(crate) fn parse_all<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<DivergenceMark> {
-    let parse = |name: &String| {
-        let (epochs, offset) = name.strip_prefix(PREFIX)?.split_once('.')?;
-        let (first, last) = epochs.split_once('-')?;
-        let first_epoch = LeaderEpoch::new(first.parse().ok()?);
-        let last_epoch = LeaderEpoch::new(last.parse().ok()?);
-        let offset = Offset::new(offset.parse().ok()?);
-        let is_range = first_epoch.get().saturating_sub(1) <= last_epoch.get();
-        (is_range && offset >= Offset::ZERO).then_some(DivergenceMark {
-            first_epoch,
-            last_epoch,
-            offset,
-        })
-    };
-    names.into_iter().filter_map(parse).collect()
+    names.into_iter().filter_map(|name| parse(name)).collect()
+}
+
+fn parse(name: &str) -> Option<DivergenceMark> {
+    let (epochs, offset) = name.strip_prefix(PREFIX)?.split_once('.')?;
+    let (first, last) = epochs.split_once('-')?;
+    let first_epoch = LeaderEpoch::new(first.parse().ok()?);
+    let last_epoch = LeaderEpoch::new(last.parse().ok()?);
+    let offset = Offset::new(offset.parse().ok()?);
+    let is_range = first_epoch.get().saturating_sub(1) <= last_epoch.get();
+    (is_range && offset >= Offset::ZERO).then_some(DivergenceMark {
+        first_epoch,
+        last_epoch,
+        offset,
+    })
 }
 
 /// Blocks.
@@ -54,10 +55,8 @@ pub(crate) fn write_all(
     marks: &[DivergenceMark],
 ) -> io::Result<()> {
     for DivergenceMark { first_epoch, last_epoch, offset } in marks {
-        files.open(
-            &directory.join(format!("{PREFIX}{first_epoch}-{last_epoch}.{offset}")),
-            OpenMode::CreateOrTruncate,
-        )?;
+        let name = format!("{PREFIX}{first_epoch}-{last_epoch}.{offset}");
+        files.open(&directory.join(name), OpenMode::CreateOrTruncate)?;
     }
     if marks.is_empty() { Ok(()) } else { files.sync_dir(directory) }
 }

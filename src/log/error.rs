@@ -1,5 +1,6 @@
-//! The errors of opening a log and of appending to it.
+//! The errors of opening a log, of appending to it and of reading its files.
 
+use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
@@ -48,4 +49,9 @@ pub enum OpenError {
         /// The id in its `partition.metadata`.
         found: TopicId,
     },
+}
+
+/// The error for stored bytes that cannot be used.
+pub(crate) fn invalid_data(cause: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause)
 }

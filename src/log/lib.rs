@@ -45,16 +45,12 @@ mod write;
 
 pub use divergence_mark::is_divergence_mark;
 pub use error::{AppendError, OpenError};
+pub use highwater_records::aborted::AbortedFilter;
+pub use highwater_records::builder::{BatchBuilder, BatchTemplate, HeaderField};
 pub use highwater_records::marker::build_marker;
+pub use highwater_records::owned::{OwnedHeader, OwnedRecord};
+pub use highwater_records::scan::{ScanEnd, StoredBatch, scan as scan_batches};
 pub use highwater_records::schema_id::{Framed, Guid, RecordPart, Route, SchemaId};
-pub use highwater_records::{
-    aborted::AbortedFilter,
-    owned::{OwnedHeader, OwnedRecord},
-};
-pub use highwater_records::{
-    builder::{BatchBuilder, BatchTemplate, HeaderField},
-    scan::{ScanEnd, StoredBatch, scan as scan_batches},
-};
 pub use leader_epochs::LeaderEpochs;
 pub use loss::{SKIPPED_OFFSETS, covers_loss};
 pub use partitioner::{librdkafka_partition_of, partition_of};
@@ -62,8 +58,7 @@ pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::batches::{BatchQuery, BatchRead, BatchSpan};
 pub use read::entries::{LogEntry, LogEntryKind, Scanned};
-pub use read::records::StoredRecord;
-pub use read::records::visit_batch;
+pub use read::records::{StoredRecord, visit_batch};
 pub use read::verified::ReadAhead;
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
@@ -76,18 +71,18 @@ pub use recovery::partition_directory::{
     create_empty_segment, is_log_of, remove_log_files, segment_bases, sync_new_log, topic_id_in,
 };
 pub use recovery::progress::RecoveryProgress;
-pub use schedule::history::{
-    History as ScheduleHistory, Scheduled, Selection as ScheduleSelection, State as ScheduleState,
+pub use recovery::tier_manifest::read_tier_manifest;
+pub use schedule::headers::{
+    DELIVER_AFTER, DELIVER_AT, DELIVER_PARTITION, DELIVER_TOPIC, EXPIRES_AT,
+    Instruction as ScheduleInstruction, SCHEDULE_ID, SCHEDULE_OFFSET,
+    is_copied as is_copied_when_fired,
 };
-pub use schedule::{
-    headers::{
-        DELIVER_AFTER, DELIVER_AT, DELIVER_PARTITION, DELIVER_TOPIC, EXPIRES_AT,
-        Instruction as ScheduleInstruction, SCHEDULE_ID, SCHEDULE_OFFSET,
-        is_copied as is_copied_when_fired,
-    },
-    history::{DueOrder, Window as ScheduleWindow},
+pub use schedule::history::{
+    DueOrder, History as ScheduleHistory, Scheduled, Selection as ScheduleSelection,
+    State as ScheduleState, Window as ScheduleWindow,
 };
 pub use segment::checked_scan::is_corrupt_batch;
+pub use segment::remote::RemoteFolder;
 pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;
 pub use truncation::Truncation;
@@ -100,4 +95,3 @@ pub use write::append::Appended;
 pub use write::follower::{FOLLOWED_EPOCH_MAX, FOLLOWED_OFFSET_MAX, InvalidBatch, VerifiedBatches};
 pub use write::log::{ActiveProducer, Log, SyncWork};
 pub use write::retention::{Deleted, Removal};
-pub use {recovery::tier_manifest::read_tier_manifest, segment::remote::RemoteFolder};

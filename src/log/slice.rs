@@ -2,6 +2,7 @@
 //! `FileRecords.slice` and `MemoryRecords`).
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -47,5 +48,38 @@ impl Slice {
             }
         }
         Ok(bytes)
+    }
+
+    /// As [`Slice::load`], for a range that the slice must contain.
+    pub(crate) fn load_range(&self, bytes: Range<usize>) -> io::Result<Vec<u8>> {
+        let mut range = Self::default();
+        self.append_range(bytes, &mut range);
+        range.load()
+    }
+
+    /// Appends a range of the bytes to `out`, without copying them.
+    pub(crate) fn append_range(&self, bytes: Range<usize>, out: &mut Slice) {
+        let mut part_start = 0;
+        for part in &self.parts {
+            let part_len = match part {
+                Part::Shared(shared) => shared.len(),
+                Part::File { len, .. } => *len,
+            };
+            let within = |position: usize| position.saturating_sub(part_start).min(part_len);
+            let from = within(bytes.start);
+            let to = within(bytes.end);
+            part_start += part_len;
+            if from < to {
+                out.len += to - from;
+                out.parts.push(match part {
+                    Part::Shared(shared) => Part::Shared(shared.slice(from..to)),
+                    Part::File { file, position, .. } => Part::File {
+                        file: file.clone(),
+                        position: position + from as u64,
+                        len: to - from,
+                    },
+                });
+            }
+        }
     }
 }

@@ -16,7 +16,7 @@ use crate::leader_epochs::LeaderEpochCache;
 use crate::recovery::partition_directory::create_empty_segment;
 use crate::round_mark;
 use crate::schedule::is_index_file;
-use crate::segment::{FileKind, Segment, base_offset_of, file_name};
+use crate::segment::{FileKind, Segment, advance_to, base_offset_of, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::write::log::Log;
 
@@ -31,6 +31,15 @@ pub struct Truncation {
     end: Offset,
 }
 
+impl Truncation {
+    const EVERYTHING: Self = Self {
+        recovery_point: Offset::ZERO,
+        log_start: Offset::ZERO,
+        position: 0,
+        end: Offset::ZERO,
+    };
+}
+
 impl Log {
     /// Plans the removal of the batches that reach `end` or beyond. Below the log start offset,
     /// that leaves an empty log at offset 0. Blocks.
@@ -43,15 +52,7 @@ impl Log {
         if is_tiered && segment.is_none_or(|(_, segment)| segment.base_offset < self.tiered_end()) {
             return Err(io::Error::other("the records to remove are in the object store"));
         }
-        let Some((number, segment)) = segment else {
-            let zero = Offset::ZERO;
-            return Ok(Truncation {
-                recovery_point: zero,
-                log_start: zero,
-                position: 0,
-                end: zero,
-            });
-        };
+        let Some((number, segment)) = segment else { return Ok(Truncation::EVERYTHING) };
         Ok(Truncation {
             recovery_point: segment.base_offset,
             log_start: self.log_start_offset,
@@ -141,11 +142,6 @@ fn position_of(segment: &Segment, len: u64, end: Offset) -> io::Result<u64> {
     if len == 0 {
         return Ok(0);
     }
-    let mut scan = segment.scan_once(end, len)?;
-    while let Some(batch) = scan.next()? {
-        if batch.last_offset >= end {
-            return Ok(batch.position);
-        }
-    }
-    Ok(len)
+    let batch = advance_to(&mut segment.scan_once(end, len)?, end)?;
+    Ok(batch.map_or(len, |batch| batch.position))
 }

@@ -10,13 +10,15 @@ use highwater_records::format::{partition_metadata, tier_manifest};
 use highwater_storage::mirrored_file::MirroredFile;
 use highwater_types::{Offset, TopicId};
 
-use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy_of};
+use super::segment_copy::{SegmentCopy, Target};
 use super::{CopyError, CopySource};
 use crate::compaction::{Throttler, mark_round, unfinished_round_end};
 use crate::divergence_mark;
 use crate::read::view::LogView;
+use crate::recovery::damage::base_offsets_of;
 use crate::recovery::lost_segments;
-use crate::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
+use crate::segment::active::IndexTail;
+use crate::segment::{FileKind, Segment, file_name};
 use crate::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 
 /// A future log, owned by one thread.
@@ -37,9 +39,8 @@ impl FutureLog {
         directory: &Path,
         topic: TopicId,
     ) -> Result<Self, CopyError> {
-        let target = Target { files: Arc::clone(files), directory: directory.into() };
         let copy = Self {
-            target,
+            target: Target { files: Arc::clone(files), directory: directory.into() },
             segments: BTreeMap::new(),
             snapshots: BTreeSet::new(),
             unsynced: Vec::new(),
@@ -77,7 +78,7 @@ impl FutureLog {
 
     /// The bytes of `.log` files copied.
     pub fn bytes(&self) -> u64 {
-        self.segments.values().map(SegmentCopy::log_bytes).sum()
+        self.segments.values().map(|copy| copy.log_bytes).sum()
     }
 
     /// Runs one pass: copies what is new in the source, and deletes what the source no longer has.
@@ -112,11 +113,9 @@ impl FutureLog {
         let sealed = segments.local().iter().map(|segment| (segment, segment.sealed_len));
         let all = sealed.chain([(&segments.active, source.view.active_len)]);
         let missing = all.map(|(segment, len)| {
-            let copy = self
-                .segments
-                .get(&segment.base_offset)
-                .filter(|copy| is_copy_of(copy, &segment.files));
-            len.saturating_sub(copy.map_or(0, SegmentCopy::log_bytes))
+            let copy = self.segments.get(&segment.base_offset);
+            let copy = copy.filter(|copy| copy.is_copy_of(&segment.files));
+            len.saturating_sub(copy.map_or(0, |copy| copy.log_bytes))
         });
         missing.sum()
     }
@@ -126,7 +125,7 @@ impl FutureLog {
         let files = std::mem::take(&mut self.unsynced);
         files.iter().try_for_each(|file| file.sync()).map_err(CopyError::from_target)?;
         let active = self.segments.values().filter(|copy| !copy.is_complete);
-        for log in active.filter_map(SegmentCopy::open_log) {
+        for log in active.filter_map(|copy| copy.log.as_ref()) {
             log.sync().map_err(CopyError::from_target)?;
         }
         self.target.files.sync_dir(&self.target.directory).map_err(CopyError::from_target)
@@ -138,14 +137,13 @@ impl FutureLog {
     pub(super) fn complete(
         &mut self,
         source: &CopySource,
-        indexes: Option<&[(FileKind, IndexTail)]>,
+        indexes: Option<&[IndexTail]>,
         epochs: Option<&[u8]>,
-        throttler: &dyn Throttler,
     ) -> Result<(), CopyError> {
         // An empty segment keeps its file, because the file name records the log end offset.
         if let Some(indexes) = indexes {
             let copy = self.copy_of(&source.view.segments.active)?;
-            let unsynced = copy.complete_active(indexes, throttler)?;
+            let unsynced = copy.complete_active(indexes)?;
             self.unsynced.extend(unsynced);
         }
         self.copy_snapshots(&source.directory, None)?;
@@ -196,10 +194,10 @@ impl FutureLog {
     fn remove_deleted_segments(&mut self, view: &LogView) -> Result<(), CopyError> {
         let segments = &view.segments;
         let all = segments.local().iter().chain([&segments.active]);
-        let current: BTreeMap<Offset, &SegmentFilesRef> =
+        let current: BTreeMap<_, _> =
             all.map(|segment| (segment.base_offset, &segment.files)).collect();
         let is_deleted = |(base, copy): &(&Offset, &SegmentCopy)| {
-            current.get(base).is_none_or(|files| !is_copy_of(copy, files))
+            current.get(base).is_none_or(|files| !copy.is_copy_of(files))
         };
         let deleted = self.segments.iter().filter(is_deleted).map(|(base, _)| *base);
         for base in deleted.collect::<Vec<_>>() {
@@ -222,20 +220,15 @@ impl FutureLog {
     /// Copies new snapshots at or below `up_to`, and deletes those that the log has deleted.
     fn copy_snapshots(&mut self, source: &Path, up_to: Option<Offset>) -> Result<(), CopyError> {
         let listed = self.target.files.list(source).map_err(CopyError::from_source)?;
-        let snapshot = |name: &String| {
-            base_offset_of(name).filter(|base| *name == file_name(*base, FileKind::Snapshot))
-        };
-        let current: BTreeSet<Offset> =
-            listed.iter().filter_map(|entry| snapshot(&entry.name)).collect();
+        let names = listed.into_iter().map(|entry| entry.name).collect();
+        let current = base_offsets_of(&names, FileKind::Snapshot);
         for base in self.snapshots.difference(&current).copied().collect::<Vec<_>>() {
             self.target.remove(&self.target.directory.join(file_name(base, FileKind::Snapshot)))?;
             self.snapshots.remove(&base);
         }
         let new = current.difference(&self.snapshots).copied();
         for base in new.filter(|base| up_to.is_none_or(|end| *base <= end)).collect::<Vec<_>>() {
-            if let Some(file) = copy_snapshot(source, &self.target, base)? {
-                // Sync at once: there is one snapshot per segment, which is too many to keep open.
-                file.sync().map_err(CopyError::from_target)?;
+            if self.target.copy_snapshot(source, base)? {
                 self.snapshots.insert(base);
             }
         }

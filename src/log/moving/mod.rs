@@ -36,15 +36,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_env::is_resource_exhausted;
-use highwater_records::format::{leader_epochs, offset_index, time_index};
+use highwater_records::format::leader_epochs;
 
 pub use self::copy::FutureLog;
-use self::segment_copy::IndexTail;
 use super::read::view::LogView;
 pub use super::write::append::PARTITION_METADATA;
 use super::write::log::Log;
 use crate::compaction::{Cancelled, Throttler};
-use crate::segment::FileKind;
 use crate::write::directory_sync::Unsynced;
 
 /// The snapshot of a log that one pass copies.
@@ -52,13 +50,6 @@ use crate::write::directory_sync::Unsynced;
 pub struct CopySource {
     view: Arc<LogView>,
     directory: Arc<Path>,
-}
-
-impl Log {
-    /// Takes a snapshot of the log for [`FutureLog::catch_up`].
-    pub fn copy_source(&self) -> CopySource {
-        CopySource { view: Arc::clone(&self.view), directory: Arc::clone(&self.directory) }
-    }
 }
 
 impl CopySource {
@@ -114,30 +105,22 @@ impl Throttler for Unthrottled {
 }
 
 impl Log {
+    /// Takes a snapshot of the log for [`FutureLog::catch_up`].
+    pub fn copy_source(&self) -> CopySource {
+        CopySource { view: Arc::clone(&self.view), directory: Arc::clone(&self.directory) }
+    }
+
     /// Copies the rest and syncs the future log, which then equals the log until the next append.
     /// Writes nothing to the log itself, whose disk may be full. Blocks.
     pub fn complete_future_log(&mut self, future_log: &mut FutureLog) -> Result<(), CopyError> {
-        if let Some(failure) = &self.failure {
-            return Err(CopyError::Source(failure.to_error()));
-        }
+        self.check_not_failed().map_err(CopyError::Source)?;
         let source = self.copy_source();
         future_log.catch_up(&source, &Unthrottled)?;
-        let unsaved = self.active.unsaved_entries();
-        let tail = |saved: usize, entry_len: usize, entries| IndexTail {
-            on_disk: (saved * entry_len) as u64,
-            entries,
-        };
-        let indexes = [
-            (
-                FileKind::OffsetIndex,
-                tail(unsaved.saved.offsets, offset_index::ENTRY_LEN, unsaved.offsets),
-            ),
-            (FileKind::TimeIndex, tail(unsaved.saved.times, time_index::ENTRY_LEN, unsaved.times)),
-        ];
+        let indexes = self.active.index_tails();
         let entries = self.leader_epoch_cache.entries();
         let epochs = (!entries.is_empty()).then(|| leader_epochs::encode(entries));
         let indexes = (!self.active.lacks_log_file()).then_some(indexes.as_slice());
-        future_log.complete(&source, indexes, epochs.as_deref(), &Unthrottled)
+        future_log.complete(&source, indexes, epochs.as_deref())
     }
 
     /// Runs `rename`, after which the log's files are in `to`. No file can be opened meanwhile, and
@@ -164,7 +147,7 @@ impl Log {
         rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let mut locks: Vec<_> =
-            self.pending_deletions.iter().map(|waiting| waiting.segment().lock()).collect();
+            self.pending_deletions.iter().map(|waiting| waiting.segment.lock()).collect();
         rename()?;
         locks.iter_mut().for_each(|files| files.move_to(old_directory));
         Ok(())

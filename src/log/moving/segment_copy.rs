@@ -7,9 +7,10 @@ use std::sync::Arc;
 use highwater_env::{File, FileSystem, OpenMode};
 use highwater_types::{Offset, Timestamp};
 
-use super::CopyError;
+use super::{CopyError, Unthrottled};
 use crate::compaction::Throttler;
-use crate::segment::{FileKind, SegmentFiles, SegmentFilesRef, Suffix, file_name};
+use crate::segment::active::IndexTail;
+use crate::segment::{FileKind, SegmentFiles, Suffix, file_name};
 
 /// The size of each read and write.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -17,11 +18,12 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
     /// The source files, which stay the same when the active segment is sealed.
-    pub(super) source_files: SegmentFilesRef,
+    source_files: Arc<SegmentFiles>,
     base_offset: Offset,
     target: Target,
-    log: Option<Arc<dyn File>>,
-    log_bytes: u64,
+    /// The target `.log`, while it may still grow.
+    pub(super) log: Option<Arc<dyn File>>,
+    pub(super) log_bytes: u64,
     /// The `.log` has been renamed to its final name.
     is_renamed: bool,
     /// The segment is sealed and completely copied.
@@ -36,7 +38,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn path(&self, base_offset: Offset, kind: FileKind, suffix: Suffix) -> PathBuf {
+    fn path(&self, base_offset: Offset, kind: FileKind, suffix: Suffix) -> PathBuf {
         self.directory.join(format!("{}{}", file_name(base_offset, kind), suffix.as_str()))
     }
 
@@ -53,18 +55,30 @@ impl Target {
         }
         Ok(())
     }
+
+    /// Copies and syncs a producer snapshot. Returns false if it does not exist.
+    pub(super) fn copy_snapshot(&self, source: &Path, offset: Offset) -> Result<bool, CopyError> {
+        let name = file_name(offset, FileKind::Snapshot);
+        let bytes = self.files.read(&source.join(&name)).map_err(CopyError::from_source)?;
+        let Some(bytes) = bytes else { return Ok(false) };
+        let opened = self.files.open(&self.directory.join(name), OpenMode::CreateOrTruncate);
+        let file = opened.map_err(CopyError::from_target)?;
+        // Sync at once: there is one snapshot per segment, which is too many to keep open.
+        file.write_all_at(&bytes, 0).and_then(|()| file.sync()).map_err(CopyError::from_target)?;
+        Ok(true)
+    }
 }
 
 impl SegmentCopy {
     pub(super) fn begin(
-        source_files: SegmentFilesRef,
+        source_files: Arc<SegmentFiles>,
         base_offset: Offset,
         target: Target,
     ) -> Result<Self, CopyError> {
         let path = target.path(base_offset, FileKind::Log, Suffix::Cleaned);
         let log =
             target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::from_target)?;
-        let copy = Self {
+        Ok(Self {
             source_files,
             base_offset,
             target,
@@ -72,18 +86,11 @@ impl SegmentCopy {
             log_bytes: 0,
             is_renamed: false,
             is_complete: false,
-        };
-        Ok(copy)
+        })
     }
 
-    /// Bytes of the `.log` that are copied.
-    pub(super) fn log_bytes(&self) -> u64 {
-        self.log_bytes
-    }
-
-    /// The target `.log`, while it may still grow.
-    pub(super) fn open_log(&self) -> Option<&Arc<dyn File>> {
-        self.log.as_ref()
+    pub(super) fn is_copy_of(&self, files: &Arc<SegmentFiles>) -> bool {
+        Arc::ptr_eq(&self.source_files, files)
     }
 
     /// Copies the `.log` up to position `end`, and returns the bytes copied. Blocks.
@@ -111,14 +118,12 @@ impl SegmentCopy {
     ) -> Result<u64, CopyError> {
         let copied = self.copy_log(len, throttler)?;
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
-            self.copy_whole(kind, throttler)?
-                .into_iter()
-                .try_for_each(|file| file.sync())
-                .map_err(CopyError::from_target)?;
+            if let Some(file) = self.copy_whole(kind, throttler)? {
+                file.sync().map_err(CopyError::from_target)?;
+            }
         }
         self.copy_modified_time()?;
-        let log = self.truncate_log()?;
-        log.sync().map_err(CopyError::from_target)?;
+        self.truncate_log()?.sync().map_err(CopyError::from_target)?;
         self.rename_log()?;
         self.log = None;
         self.is_complete = true;
@@ -129,25 +134,20 @@ impl SegmentCopy {
     /// files to sync. Blocks.
     pub(super) fn complete_active(
         &mut self,
-        indexes: &[(FileKind, IndexTail)],
-        throttler: &dyn Throttler,
+        indexes: &[IndexTail],
     ) -> Result<Vec<Arc<dyn File>>, CopyError> {
         let mut unsynced = Vec::new();
-        for (kind, tail) in indexes {
-            unsynced.extend(self.copy_index(*kind, tail, throttler)?);
+        for tail in indexes {
+            unsynced.extend(self.copy_index(tail)?);
         }
-        unsynced.extend(self.copy_whole(FileKind::TransactionIndex, throttler)?);
+        unsynced.extend(self.copy_whole(FileKind::TransactionIndex, &Unthrottled)?);
         unsynced.push(self.truncate_log()?);
         self.rename_log()?;
         Ok(unsynced)
     }
 
-    fn copy_index(
-        &self,
-        kind: FileKind,
-        tail: &IndexTail,
-        throttler: &dyn Throttler,
-    ) -> Result<Option<Arc<dyn File>>, CopyError> {
+    fn copy_index(&self, tail: &IndexTail) -> Result<Option<Arc<dyn File>>, CopyError> {
+        let kind = tail.kind;
         let is_empty = tail.on_disk == 0 && tail.entries.is_empty();
         // An existing empty index is copied too: Highwater and Kafka both recover a segment without
         // an index at startup.
@@ -158,7 +158,7 @@ impl SegmentCopy {
         let target = self.open_target(kind)?;
         if tail.on_disk > 0 {
             let source = self.source_files.open_once(kind).map_err(CopyError::from_source)?;
-            copy_range(source.as_ref(), target.as_ref(), 0..tail.on_disk, throttler)?;
+            copy_range(source.as_ref(), target.as_ref(), 0..tail.on_disk, &Unthrottled)?;
         }
         let end = tail.on_disk + tail.entries.len() as u64;
         let written = target.write_all_at(&tail.entries, tail.on_disk);
@@ -225,15 +225,6 @@ impl SegmentCopy {
     }
 }
 
-/// An index of the active segment, partly on disk and partly in memory.
-#[derive(Debug, Default)]
-pub(crate) struct IndexTail {
-    /// The valid length of the file.
-    pub(crate) on_disk: u64,
-    /// The encoded entries that follow it.
-    pub(crate) entries: Vec<u8>,
-}
-
 /// Copies `range` to the same position in the target.
 fn copy_range(
     source: &dyn File,
@@ -256,27 +247,4 @@ fn copy_range(
         throttler.go_on(read as u64).map_err(|_| CopyError::Stopped)?;
     }
     Ok(())
-}
-
-/// Copies a producer snapshot if it exists, and returns the unsynced file.
-pub(super) fn copy_snapshot(
-    source: &Path,
-    target: &Target,
-    base_offset: Offset,
-) -> Result<Option<Arc<dyn File>>, CopyError> {
-    let name = file_name(base_offset, FileKind::Snapshot);
-    let Some(bytes) = target.files.read(&source.join(&name)).map_err(CopyError::from_source)?
-    else {
-        return Ok(None);
-    };
-    let path = target.directory.join(name);
-    let opened = target.files.open(&path, OpenMode::CreateOrTruncate);
-    let file = opened.map_err(CopyError::from_target)?;
-    file.write_all_at(&bytes, 0).map_err(CopyError::from_target)?;
-    Ok(Some(file))
-}
-
-/// True if `copy` is the copy of the segment with these files.
-pub(super) fn is_copy_of(copy: &SegmentCopy, files: &Arc<SegmentFiles>) -> bool {
-    Arc::ptr_eq(&copy.source_files, files)
 }

@@ -43,7 +43,11 @@ impl ProducerState {
                 self.check_marker(header, marker, version, at)?;
             }
             _ if header.is_control() => {}
-            Origin::Coordinator => self.check_data(header, at)?,
+            Origin::Coordinator => {
+                let current = self.get_or_unknown(header.producer_id);
+                current.check_epoch(header, at)?;
+                current.check_transaction(header, at)?;
+            }
             Origin::Client(admission) => return self.check_client(header, admission, at),
         }
         Ok(AppendCheck::New)
@@ -65,7 +69,7 @@ impl ProducerState {
         if header.is_transactional() {
             self.check_transaction_verified(header, &current, admission, at)?;
         }
-        if let Some(verification) = self.verifications().get(header.producer_id) {
+        if let Some(verification) = self.verifications.get(header.producer_id) {
             verification.check_sequence(header, &current, at)?;
         }
         current.check_sequence(header, at)?;
@@ -84,7 +88,7 @@ impl ProducerState {
         if current.is_in_transaction(header.producer_epoch) {
             return Ok(());
         }
-        let verification = self.verifications().get(header.producer_id);
+        let verification = self.verifications.get(header.producer_id);
         let is_verified = match admission {
             Admission::Open => false,
             Admission::Joined(guard) => {
@@ -99,12 +103,6 @@ impl ProducerState {
             "The transaction of producer {} is not open at offset {at}",
             header.producer_id
         )))
-    }
-
-    fn check_data(&self, header: &BatchHeader, at: Offset) -> Result<(), AppendError> {
-        let current = self.get_or_unknown(header.producer_id);
-        current.check_epoch(header, at)?;
-        current.check_transaction(header, at)
     }
 
     fn check_marker(

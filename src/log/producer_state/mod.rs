@@ -94,7 +94,7 @@ pub(super) struct ProducerState {
     /// Open transactions by first offset.
     open_transactions: BTreeMap<Offset, ProducerId>,
     /// Transaction verifications in progress.
-    verifications: Verifications,
+    pub(super) verifications: Verifications,
     /// The pool and the table's permit in it; `None` if the memory is not accounted.
     memory: Option<(Arc<ProducerMemory>, BytePermit)>,
     activity: Activity,
@@ -195,10 +195,6 @@ impl ProducerState {
         result
     }
 
-    pub(super) fn verifications(&self) -> &Verifications {
-        &self.verifications
-    }
-
     /// Starts transaction verification for a producer whose first batch has this sequence number.
     /// Returns the guard that the append must present once the coordinator has confirmed, or `None`
     /// if the transaction is already open in this partition.
@@ -217,11 +213,6 @@ impl ProducerState {
             return Ok(None);
         }
         Ok(Some(self.verifications.start(producer, sequence, version, now)))
-    }
-
-    /// Cancels the verification with this guard after the coordinator has rejected it.
-    pub(super) fn cancel_verification(&mut self, id: ProducerId, guard: VerificationGuard) {
-        self.verifications.cancel(id, guard);
     }
 
     /// True if any known producer has an open transaction, or has written a transaction marker.
@@ -257,11 +248,14 @@ impl ProducerState {
             self.verifications.clear(header.producer_id);
         }
         if header.is_control() {
-            return match marker {
-                Some(marker) => self.apply_marker(header, marker),
-                None if header.records_count == 0 => self.apply_compacted_marker(header),
-                None => None,
-            };
+            let completed = marker.and_then(|marker| self.completed_by(header, marker));
+            // Compaction removes the record of a marker whose transaction has no data left, and
+            // retains the batch for its producer epoch. Kafka loses that epoch when it recovers
+            // such a log, and then no longer fences older ones.
+            if marker.is_some() || header.records_count == 0 {
+                self.end_transaction(header, marker.map(|marker| marker.coordinator_epoch));
+            }
+            return completed;
         }
         let opens_transaction = self.update(header.producer_id, header.max_timestamp, |producer| {
             producer.add_batch(header);
@@ -275,24 +269,6 @@ impl ProducerState {
             self.open_transactions.insert(header.base_offset, header.producer_id);
         }
         None
-    }
-
-    /// Applies a marker whose record was removed by compaction because its transaction has no data
-    /// left. The batch is retained for its producer epoch. Kafka loses that epoch when it recovers
-    /// such a log, and then no longer fences older ones.
-    fn apply_compacted_marker(&mut self, header: &BatchHeader) -> Option<CompletedTransaction> {
-        self.end_transaction(header, None);
-        None
-    }
-
-    fn apply_marker(
-        &mut self,
-        header: &BatchHeader,
-        marker: EndMarker,
-    ) -> Option<CompletedTransaction> {
-        let ended = self.completed_by(header, marker);
-        self.end_transaction(header, Some(marker.coordinator_epoch));
-        ended
     }
 
     fn end_transaction(&mut self, header: &BatchHeader, coordinator_epoch: Option<i32>) {

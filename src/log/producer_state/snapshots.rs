@@ -35,11 +35,9 @@ impl SnapshotBatches {
     }
 
     fn older_batches(self, producer: &ProducerStateEntry) -> &[RecentBatch] {
-        match self {
-            Self::Newest => &[],
-            Self::AllRecent => {
-                &producer.recent_batches[..producer.recent_batches.len().saturating_sub(1)]
-            }
+        match (self, &producer.recent_batches[..]) {
+            (Self::AllRecent, [older @ .., _]) => older,
+            (Self::AllRecent | Self::Newest, _) => &[],
         }
     }
 }

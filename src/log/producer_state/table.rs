@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 
 use highwater_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
-use smallvec::SmallVec;
 
 use super::{ProducerStateEntry, RecentBatch};
 
@@ -243,22 +242,16 @@ impl State {
                 batch_age_ms,
             } => {
                 let timestamp = Timestamp::new(last_timestamp.get() - i64::from(batch_age_ms));
-                let mut recent = SmallVec::new();
-                if last_offset >= Offset::ZERO {
-                    recent.push(RecentBatch {
-                        last_sequence,
-                        last_offset,
-                        offset_delta,
-                        timestamp,
-                    });
-                }
-                let transaction_start = None;
+                let batch = RecentBatch { last_sequence, last_offset, offset_delta, timestamp };
                 Cow::Owned(ProducerStateEntry {
                     epoch,
                     coordinator_epoch,
                     last_timestamp,
-                    transaction_first_offset: transaction_start,
-                    recent_batches: recent,
+                    transaction_first_offset: None,
+                    recent_batches: (last_offset >= Offset::ZERO)
+                        .then_some(batch)
+                        .into_iter()
+                        .collect(),
                 })
             }
         }

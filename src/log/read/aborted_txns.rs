@@ -130,11 +130,11 @@ struct Query {
 impl Query {
     /// Segments are scanned only if the range contains a transactional batch.
     fn needs_scan(&mut self, view: &LogView) -> io::Result<bool> {
-        if self.has_transactional.is_none() {
-            self.has_transactional =
-                Some(view.has_transactional(self.range.start, self.range.end)?);
+        if let Some(known) = self.has_transactional {
+            return Ok(known);
         }
-        Ok(self.has_transactional == Some(true))
+        let found = view.has_transactional(self.range.start, self.range.end)?;
+        Ok(*self.has_transactional.insert(found))
     }
 
     /// As [`LogView::collect`]; `None` if the segment has no usable file.

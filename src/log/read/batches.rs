@@ -56,12 +56,12 @@ impl BatchRead {
         for batch in &self.batches {
             let end = run.end + batch.bytes;
             if !wanted(batch) {
-                append_bytes(&self.records, run.clone(), out);
+                self.records.append_range(run.clone(), out);
                 run.start = end;
             }
             run.end = end;
         }
-        append_bytes(&self.records, run, out);
+        self.records.append_range(run, out);
     }
 }
 
@@ -81,7 +81,14 @@ impl LogView {
     }
 
     fn read_batches_with(&self, access: Access, query: BatchQuery) -> Result<BatchRead, ReadError> {
-        let mut collector = Collector::new(query);
+        let mut collector = Collector {
+            query,
+            batches: Vec::new(),
+            transactional: Vec::new(),
+            end: query.from,
+            offsets: 0,
+            bytes: 0,
+        };
         let records = match self.collect_from_tail(&mut collector)? {
             Some(records) => records,
             None => self.collect_from_files(&mut collector, access)?,
@@ -167,17 +174,6 @@ struct Collector {
 }
 
 impl Collector {
-    fn new(query: BatchQuery) -> Self {
-        Self {
-            query,
-            batches: Vec::new(),
-            transactional: Vec::new(),
-            end: query.from,
-            offsets: 0,
-            bytes: 0,
-        }
-    }
-
     /// Adds the next batch of the log if it fits. Returns true if another one may fit.
     fn push(&mut self, batch: &LocatedBatch) -> bool {
         let BatchQuery { limit, isolation, offsets_max, .. } = self.query;
@@ -213,31 +209,5 @@ impl Collector {
             self.end = self.batches.last().map_or(self.query.from, |last| last.offsets.end);
         }
         self.transactional.retain(|(index, _)| *index < self.batches.len());
-    }
-}
-
-/// Appends a byte range of `source` to `out`.
-fn append_bytes(source: &Slice, bytes: Range<usize>, out: &mut Slice) {
-    let mut part_start = 0;
-    for part in &source.parts {
-        let part_len = match part {
-            Part::Shared(shared) => shared.len(),
-            Part::File { len, .. } => *len,
-        };
-        let within = |position: usize| position.saturating_sub(part_start).min(part_len);
-        let from = within(bytes.start);
-        let to = within(bytes.end);
-        part_start += part_len;
-        if from < to {
-            out.len += to - from;
-            out.parts.push(match part {
-                Part::Shared(shared) => Part::Shared(shared.slice(from..to)),
-                Part::File { file, position, .. } => Part::File {
-                    file: file.clone(),
-                    position: position + from as u64,
-                    len: to - from,
-                },
-            });
-        }
     }
 }

@@ -30,12 +30,10 @@ impl LogView {
         self.tail.mark_read();
         let Some(first) = self.find_in_tail(from) else { return Ok(None) };
         let Some(end) = self.end_in_tail(end) else { return Ok(None) };
-        let range = limit_range(&first, end, &limit);
+        let (start, end) = limit_range(&first, end, &limit);
         let mut parts = SmallVec::new();
-        if !self.tail.share(range.0, range.1, &mut parts) {
-            return Ok(None);
-        }
-        Ok(Some(Slice { parts, len: (range.1 - range.0) as usize }))
+        let is_cached = self.tail.share(start, end, &mut parts);
+        Ok(is_cached.then(|| Slice { parts, len: (end - start) as usize }))
     }
 
     /// Reads from the segment files, and prefetches the result into the page cache. Blocks.
@@ -201,12 +199,9 @@ impl LogView {
     }
 
     fn check_range(&self, offset: Offset) -> Result<(), ReadError> {
-        if offset < self.log_start || offset > self.log_end {
-            return Err(ReadError::OutOfRange {
-                offset,
-                log_start: self.log_start,
-                log_end: self.log_end,
-            });
+        let Self { log_start, log_end, .. } = *self;
+        if offset < log_start || offset > log_end {
+            return Err(ReadError::OutOfRange { offset, log_start, log_end });
         }
         Ok(())
     }
@@ -218,9 +213,8 @@ impl LogView {
         }
         let chunk = self.tail.chunk_of(offset)?;
         let entry = self.segments.active.index.offset_floor_in_memory(offset);
-        let position = entry.map_or(0, |entry| u64::from(entry.position)).max(chunk.position);
+        let mut position = entry.map_or(0, |entry| u64::from(entry.position)).max(chunk.position);
         let mut rest = chunk.bytes().get((position - chunk.position) as usize..)?;
-        let mut position = position;
         loop {
             let start = LocatedBatch::parse(rest, position)?;
             if start.last_offset >= offset {

@@ -25,28 +25,22 @@ impl LogView {
     }
 
     fn first_at_or_after(&self, time: Timestamp) -> io::Result<Option<OffsetAtTime>> {
-        let mut number = self.segments.number_of(self.log_start);
-        while let Some(segment) = self.segments.get(number) {
-            let largest = self.largest_timestamp_of(number, segment)?.timestamp;
-            if largest >= time && largest > Timestamp::NONE {
-                let hit = self.search_segment(number, segment, time)?;
-                if hit.is_some() {
-                    return Ok(hit);
-                }
+        for (number, _) in self.segments.iter_from(self.log_start) {
+            let largest = self.largest_timestamp_of(number)?.timestamp;
+            if largest >= time
+                && largest > Timestamp::NONE
+                && let Some(hit) = self.search_segment(number, time)?
+            {
+                return Ok(Some(hit));
             }
-            number += 1;
         }
         Ok(None)
     }
 
     /// Narrows the search through the time index, the offset index, the batch headers and finally
     /// the records.
-    fn search_segment(
-        &self,
-        number: usize,
-        segment: &Segment,
-        time: Timestamp,
-    ) -> io::Result<Option<OffsetAtTime>> {
+    fn search_segment(&self, number: usize, time: Timestamp) -> io::Result<Option<OffsetAtTime>> {
+        let segment = &self.segments[number];
         let len = self.segment_len(number);
         let from = segment.time_floor(time, len)?.max(self.log_start);
         let mut scan =
@@ -63,9 +57,8 @@ impl LogView {
                 continue;
             }
             let is_hit = |offset, timestamp| timestamp >= time && offset >= self.log_start;
-            let hit = find_record(segment, &start, is_hit)?;
-            if hit.is_some() {
-                return Ok(hit);
+            if let Some(hit) = find_record(segment, &start, is_hit)? {
+                return Ok(Some(hit));
             }
         }
         Ok(None)
@@ -74,26 +67,23 @@ impl LogView {
     /// Finds the first record with the largest timestamp in the log. As in Kafka, that may be −1.
     fn max_timestamp_record(&self) -> io::Result<Option<OffsetAtTime>> {
         let mut best: Option<(usize, LargestTimestamp)> = None;
-        let mut number = 0;
-        while let Some(segment) = self.segments.get(number) {
-            let largest = self.largest_timestamp_of(number, segment)?;
+        for number in 0..=self.segments.sealed.len() {
+            let largest = self.largest_timestamp_of(number)?;
             if best.is_none_or(|(_, best)| largest.timestamp > best.timestamp) {
                 best = Some((number, largest));
             }
-            number += 1;
         }
         // An empty segment may have no file yet.
         let Some((number, largest)) = best.filter(|(number, _)| self.segment_len(*number) > 0)
         else {
             return Ok(None);
         };
-        let Some(segment) = self.segments.get(number) else { return Ok(None) };
         let Some(start) = self.locate(number, largest.offset, Access::Blocking)? else {
             return Ok(None);
         };
         let start = start?;
         self.verify_batch(number, &start)?;
-        find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
+        find_record(&self.segments[number], &start, |_, timestamp| timestamp == largest.timestamp)
     }
 
     fn verify_batch(&self, number: usize, batch: &LocatedBatch) -> io::Result<()> {
@@ -101,11 +91,8 @@ impl LogView {
         self.valid_end(number, &log, batch.position..batch.end(), Access::Blocking).map(drop)
     }
 
-    fn largest_timestamp_of(
-        &self,
-        number: usize,
-        segment: &Segment,
-    ) -> io::Result<LargestTimestamp> {
+    fn largest_timestamp_of(&self, number: usize) -> io::Result<LargestTimestamp> {
+        let segment = &self.segments[number];
         let is_active = number == self.segments.sealed.len();
         let indexed = if is_active { self.active_largest } else { segment.largest_timestamp()? };
         segment.verified_largest(indexed)
@@ -148,17 +135,15 @@ impl LogView {
         if from >= self.log_end {
             return Ok(None);
         }
-        let mut number = self.segments.number_of(from);
         let mut batches = 0;
-        while let Some(segment) = self.segments.get(number) {
+        for (number, segment) in self.segments.iter_from(from) {
             let end = self.segment_len(number);
             if let Some(remote) = segment.files.remote()
                 && end > 0
             {
-                return Ok(Some(remote.entry.largest_timestamp)
-                    .filter(|timestamp| *timestamp > Timestamp::NONE));
+                let largest = remote.entry.largest_timestamp;
+                return Ok((largest > Timestamp::NONE).then_some(largest));
             }
-            number += 1;
             if end == 0 {
                 // The active segment may have no file before its first batch.
                 continue;

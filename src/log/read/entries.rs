@@ -1,15 +1,15 @@
 //! A scan of every record of a log in order, with which coordinators load their state.
 
 use std::io;
+use std::ops::ControlFlow;
 
-use highwater_records::batch::{BatchHeader, HEADER_LEN};
-use highwater_records::legacy::LegacyMessages;
 use highwater_records::marker::read_marker;
-use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, ProducerId, TransactionResult};
 
+use super::records::visit_records;
 use super::view::LogView;
+use crate::error::invalid_data;
 use crate::loss::covers_loss;
 use crate::segment::FileKind;
 use crate::segment::batch_reader::BatchReader;
@@ -54,17 +54,15 @@ impl LogView {
 
     /// As [`Self::read_entries`], with the losses between them.
     pub fn scan_entries(&self, each: &mut dyn FnMut(Scanned<'_>)) -> io::Result<()> {
-        let mut number = self.segments.number_of(self.log_start);
-        while let Some(segment) = self.segments.get(number) {
-            number += 1;
-            let len = self.segment_len(number - 1);
+        for (number, segment) in self.segments.iter_from(self.log_start) {
+            let len = self.segment_len(number);
             if len == 0 {
                 // An empty segment may not have a file yet.
                 continue;
             }
             let file = segment.files.open(FileKind::Log)?;
             let mut batches = BatchReader::new(file, 0, len);
-            let mut remaining = segment.base_offset..self.segment_end_offset(number - 1);
+            let mut remaining = segment.base_offset..self.segment_end_offset(number);
             while let Some((position, batch)) = batches.next()? {
                 let first = batch.header().map_or(batch.last_offset(), |header| header.base_offset);
                 if first < remaining.start || !remaining.contains(&batch.last_offset()) {
@@ -81,7 +79,7 @@ impl LogView {
             if batches.position() < len && !remaining.is_empty() {
                 return Err(corrupt_batch(segment.base_offset, batches.position()));
             }
-            if number <= self.segments.sealed.len() {
+            if number < self.segments.sealed.len() {
                 segment.files.close();
             }
         }
@@ -94,60 +92,28 @@ fn read_batch(
     from: Offset,
     each: &mut dyn FnMut(LogEntry<'_>),
 ) -> io::Result<()> {
-    batch.verify().map_err(invalid_data)?;
-    let Some(header) = batch.header() else { return read_legacy(batch, from, each) };
-    if header.is_control() {
-        if let Some(marker) = read_marker(&header, batch.bytes()) {
-            let kind = match marker.outcome {
-                TransactionResult::Commit => LogEntryKind::Commit(header.producer_id),
-                TransactionResult::Abort => LogEntryKind::Abort(header.producer_id),
-            };
-            each(LogEntry { offset: header.base_offset, kind });
-        }
-        return Ok(());
-    }
-    read_records(&header, &batch.bytes()[HEADER_LEN..], from, each)
-}
-
-fn read_records(
-    header: &BatchHeader,
-    records: &[u8],
-    from: Offset,
-    each: &mut dyn FnMut(LogEntry<'_>),
-) -> io::Result<()> {
-    let transaction = header.is_transactional().then_some(header.producer_id);
-    let mut reader = RecordReader::new(header, records, STORED_BYTES_MAX).map_err(invalid_data)?;
-    while let Some(record) = reader.next() {
-        let record = record.map_err(invalid_data)?;
-        let offset = record.offset(header);
-        if offset >= from {
-            each(LogEntry {
-                offset,
-                kind: LogEntryKind::Record { key: record.key, value: record.value, transaction },
-            });
-        }
-    }
-    Ok(())
-}
-
-fn read_legacy(
-    batch: &StoredBatch<'_>,
-    from: Offset,
-    each: &mut dyn FnMut(LogEntry<'_>),
-) -> io::Result<()> {
-    let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(invalid_data)?;
-    for message in messages.iter().filter(|message| message.offset >= from) {
-        let kind =
-            LogEntryKind::Record { key: message.key, value: message.value, transaction: None };
-        each(LogEntry { offset: message.offset, kind });
+    let header = batch.header();
+    let transactional = header.filter(|header| header.is_transactional());
+    let transaction = transactional.map(|header| header.producer_id);
+    // This also verifies a control batch, which has no record to visit.
+    let _ = visit_records(batch, &(from..Offset::new(i64::MAX)), None, &mut |record| {
+        let kind = LogEntryKind::Record { key: record.key, value: record.value, transaction };
+        each(LogEntry { offset: record.offset, kind });
+        ControlFlow::Continue(())
+    })?;
+    if let Some(header) = header
+        && header.is_control()
+        && let Some(marker) = read_marker(&header, batch.bytes())
+    {
+        let kind = match marker.outcome {
+            TransactionResult::Commit => LogEntryKind::Commit(header.producer_id),
+            TransactionResult::Abort => LogEntryKind::Abort(header.producer_id),
+        };
+        each(LogEntry { offset: header.base_offset, kind });
     }
     Ok(())
 }
 
 fn corrupt_batch(base: Offset, position: u64) -> io::Error {
     invalid_data(format!("segment {base} has a corrupt batch at or before position {position}"))
-}
-
-fn invalid_data(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }

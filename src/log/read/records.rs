@@ -14,6 +14,7 @@ use highwater_records::scan::StoredBatch;
 use highwater_types::{Offset, Timestamp};
 
 use super::view::LogView;
+use crate::error::invalid_data;
 use crate::segment::access::Access;
 use crate::segment::header_scan::HeaderScan;
 
@@ -104,22 +105,31 @@ pub fn visit_batch(
     budget: &Arc<ByteBudget>,
     visit: &mut Visitor<'_>,
 ) -> io::Result<ControlFlow<()>> {
+    visit_records(batch, range, Some(budget), visit)
+}
+
+/// As [`visit_batch`]. Without a budget, decompression is not accounted.
+pub(super) fn visit_records(
+    batch: &StoredBatch<'_>,
+    range: &Range<Offset>,
+    budget: Option<&Arc<ByteBudget>>,
+    visit: &mut Visitor<'_>,
+) -> io::Result<ControlFlow<()>> {
     batch.verify().map_err(invalid_data)?;
     let Some(header) = batch.header() else {
         let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(invalid_data)?;
-        return Ok(messages.iter().filter(|message| range.contains(&message.offset)).try_for_each(
-            |message| {
-                visit(StoredRecord {
-                    offset: message.offset,
-                    timestamp: message.timestamp,
-                    key: message.key,
-                    value: message.value,
-                    headers: None,
-                    codec: Codec::None,
-                    is_transactional: false,
-                })
-            },
-        ));
+        let mut wanted = messages.iter().filter(|message| range.contains(&message.offset));
+        return Ok(wanted.try_for_each(|message| {
+            visit(StoredRecord {
+                offset: message.offset,
+                timestamp: message.timestamp,
+                key: message.key,
+                value: message.value,
+                headers: None,
+                codec: Codec::None,
+                is_transactional: false,
+            })
+        }));
     };
     if header.is_control() {
         return Ok(ControlFlow::Continue(()));
@@ -127,17 +137,15 @@ pub fn visit_batch(
     let codec = header.codec().map_err(invalid_data)?;
     let is_transactional = header.is_transactional();
     let reader = RecordReader::new(&header, &batch.bytes()[HEADER_LEN..], STORED_BYTES_MAX);
-    let mut reader = reader.map_err(invalid_data)?.with_budget(Some(budget));
+    let mut reader = reader.map_err(invalid_data)?.with_budget(budget);
     while let Some(record) = reader.next() {
         let record = record.map_err(read_error)?;
         let offset = record.offset(&header);
-        let key = record.key;
-        let value = record.value;
         let stored = StoredRecord {
             offset,
             timestamp: record.timestamp(&header),
-            key,
-            value,
+            key: record.key,
+            value: record.value,
             headers: Some(record.headers),
             codec,
             is_transactional,
@@ -156,8 +164,4 @@ fn read_error(error: ReadRecordError) -> io::Error {
         }
         _ => invalid_data(error),
     }
-}
-
-fn invalid_data(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }

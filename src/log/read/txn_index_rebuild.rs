@@ -28,9 +28,8 @@ impl LogView {
     /// True if any batch in `from..to` is transactional. Intended for a range that a read has just
     /// brought into the page cache. Blocks.
     pub(crate) fn has_transactional(&self, from: Offset, to: Offset) -> io::Result<bool> {
-        for (number, segment) in
-            self.segments.iter_from(from).take_while(|(_, s)| s.base_offset < to)
-        {
+        let segments = self.segments.iter_from(from);
+        for (number, segment) in segments.take_while(|(_, segment)| segment.base_offset < to) {
             let range = from.max(segment.base_offset)..to.min(self.log_end);
             if self.has_transactional_in(number, range)? {
                 return Ok(true);
@@ -72,26 +71,25 @@ impl LogView {
         let segment = &self.segments[number];
         let _scan_lock = segment.txn_index().scan_lock.lock();
         let state = segment.txn_index().state();
-        let Trust::Unusable { rebuilt: rebuilt_txn_index, .. } = &state.trust else {
+        let Trust::Unusable { rebuilt, .. } = &state.trust else {
             return Ok(None);
         };
         // An abort may have been appended while the index was found to be damaged.
         let is_current = |known: &&Arc<RebuiltTxnIndex>| {
             state.last_appended < Some(known.end_offset) || known.len >= self.segment_len(number)
         };
-        if let Some(known) = rebuilt_txn_index.as_ref().filter(is_current) {
+        if let Some(known) = rebuilt.as_ref().filter(is_current) {
             return Ok(Some(Arc::clone(known)));
         }
         drop(state);
-        let rebuilt_txn_index =
-            Arc::new(self.scan_for_aborts(number, &mut self.open_before(number)?)?);
-        if !rebuilt_txn_index.aborted.is_empty() {
+        let rebuilt = Arc::new(self.scan_for_aborts(number, &mut self.open_before(number)?)?);
+        if !rebuilt.aborted.is_empty() {
             segment.files.report_index(FileKind::TransactionIndex, "the index is missing");
         }
-        let is_unsaved = rebuilt_txn_index.corrupt.is_none();
+        let is_unsaved = rebuilt.corrupt.is_none();
         segment.txn_index().state().trust =
-            Trust::Unusable { rebuilt: Some(Arc::clone(&rebuilt_txn_index)), is_unsaved };
-        Ok(Some(rebuilt_txn_index))
+            Trust::Unusable { rebuilt: Some(Arc::clone(&rebuilt)), is_unsaved };
+        Ok(Some(rebuilt))
     }
 
     /// Returns the transactions that are open at the start of segment `number`, scanning forward
@@ -168,13 +166,7 @@ impl LogView {
             None => {}
         }
         let blocks = Blocks::of(&aborted);
-        Ok(RebuiltTxnIndex {
-            aborted,
-            blocks,
-            stable_to: open.first_offset().unwrap_or(end),
-            end_offset: end,
-            len,
-            corrupt,
-        })
+        let stable_to = open.first_offset().unwrap_or(end);
+        Ok(RebuiltTxnIndex { aborted, blocks, stable_to, end_offset: end, len, corrupt })
     }
 }

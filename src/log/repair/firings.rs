@@ -61,12 +61,8 @@ struct FiredCopy {
 impl LostFirings {
     /// Begins a search for the schedule partition `source`, whose `lost` offsets are ascending.
     pub fn new(source: TopicPartition, lost: Vec<Range<Offset>>) -> Self {
-        let loss = |offsets| Loss {
-            offsets,
-            began: Timestamp::NONE,
-            copies: Vec::new(),
-            intents: Vec::new(),
-        };
+        let began = Timestamp::NONE;
+        let loss = |offsets| Loss { offsets, began, copies: Vec::new(), intents: Vec::new() };
         Self {
             source,
             losses: lost.into_iter().map(loss).collect(),

@@ -10,7 +10,7 @@ mod mentions;
 mod rewrite;
 mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -226,23 +226,17 @@ impl Survey {
         let from = first.offsets.start;
         let segment = self.segments.iter().find(|(base, _)| *base == first.segment);
         if let (Kind::Invalid, Some((_, len))) = (first.kind, segment) {
-            let transactions_in_doubt = BTreeMap::new();
             findings.push(Finding {
                 bytes: first.bytes.start..*len,
                 offsets: from..from,
-                transactions_in_doubt,
+                transactions_in_doubt: BTreeMap::new(),
                 ..first.clone()
             });
         }
         let markers = [&first.markers[..], &first.later_markers].concat();
         let offsets = from..self.end;
-        findings.push(Finding {
-            offsets,
-            segment: from,
-            kind: Kind::Missing,
-            markers,
-            ..first.clone()
-        });
+        let kind = Kind::Missing;
+        findings.push(Finding { offsets, segment: from, kind, markers, ..first.clone() });
         let bases = self.segments.iter().map(|(base, _)| *base);
         let discarded = bases.filter(|base| *base > first.segment).collect();
         Self { findings, discarded, ..self.clone() }
@@ -303,17 +297,6 @@ impl Survey {
         };
         add_later_marker(&mut self.findings[..number], offset, marker);
         true
-    }
-
-    /// The producers whose transaction the plan may leave without its marker.
-    pub fn transactions_in_doubt(&self) -> BTreeSet<ProducerId> {
-        let of_one = |finding: &Finding| {
-            let mut producers: Vec<_> = finding.transactions_in_doubt.keys().copied().collect();
-            producers
-                .retain(|id| finding.markers.iter().all(|(_, ended)| ended.producer.id != *id));
-            producers
-        };
-        self.findings.iter().flat_map(of_one).collect()
     }
 
     /// The offsets whose records the plan discards.

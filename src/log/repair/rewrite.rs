@@ -17,6 +17,7 @@ use highwater_storage::quarantine;
 use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionMarker};
 
 use super::{Finding, Kind, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX, Survey};
+use crate::error::invalid_data;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::loss::{empty_batch, encode};
 use crate::recovery::damage::base_offsets_of;
@@ -40,11 +41,13 @@ impl Survey {
 
     /// Repairs the log. Returns the files that hold what was removed. Blocks.
     pub fn apply(&self, files: &dyn FileSystem, now: Timestamp) -> io::Result<Vec<PathBuf>> {
-        if let Some(lost) = self.lost_offsets().iter().find(|lost| span(lost) > MISSING_OFFSETS_MAX)
-        {
-            let text =
-                format!("{} offsets cannot be missing: check the recovery point", span(lost));
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        let mut spans = self
+            .lost_offsets()
+            .into_iter()
+            .map(|lost| lost.end.get().saturating_sub(lost.start.get()));
+        if let Some(span) = spans.find(|span| *span > MISSING_OFFSETS_MAX) {
+            let text = format!("{span} offsets cannot be missing: check the recovery point");
+            return Err(invalid_data(text));
         }
         let placeholders = Placeholders { epochs: leader_epochs_in(files, &self.directory)?, now };
         if !self.lost_offsets().is_empty() {
@@ -220,11 +223,8 @@ impl Placeholders {
             batches.extend(cover(next..*offset)?);
             next = offset.plus(1);
             let mut batch = event.clone();
-            set_offset_and_epoch(
-                &mut batch,
-                *offset,
-                self.epoch_before(next, finding.leader_epoch),
-            );
+            let epoch = self.epoch_before(next, finding.leader_epoch);
+            set_offset_and_epoch(&mut batch, *offset, epoch);
             batches.extend(batch);
         }
         batches.extend(cover(next..offsets.end)?);
@@ -257,8 +257,4 @@ impl Placeholders {
         batches.extend(empty_batch(next..offsets.end, epoch_before(offsets.end))?);
         Ok(batches)
     }
-}
-
-fn span(offsets: &Range<Offset>) -> i64 {
-    offsets.end.get().saturating_sub(offsets.start.get())
 }

@@ -22,6 +22,7 @@ use super::{
     Finding, Kind, MARKER_BYTES, OpenTransaction, SEGMENT_OFFSETS_MAX, Survey, add_later_marker,
 };
 use crate::compaction::unfinished_round_end;
+use crate::error::invalid_data;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
@@ -44,13 +45,13 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
     let names = complete_swaps(files, directory, names)?;
     let mut bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
     let epochs = leader_epochs_in(files, directory)?;
+    let indexes = base_offsets_of(&names, FileKind::OffsetIndex);
     let mut surveyor = Surveyor {
         files,
         directory,
         rules,
-        indexes: base_offsets_of(&names, FileKind::OffsetIndex),
-        orphans: &base_offsets_of(&names, FileKind::OffsetIndex)
-            - &base_offsets_of(&names, FileKind::Log),
+        orphans: &indexes - &base_offsets_of(&names, FileKind::Log),
+        indexes,
         lost_listed: rules.lost_listed(files, directory, &names)?,
         findings: Vec::new(),
         log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
@@ -121,17 +122,17 @@ impl Surveyor<'_> {
     /// failure.
     fn advance_to_segment(&mut self, base: Offset) -> io::Result<bool> {
         if base < self.log_end_offset {
-            let text = format!(
+            return Err(invalid_data(format!(
                 "the segment {base} overlaps the one before it, which ends at offset {}: move one \
                  of them away",
                 self.log_end_offset
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            )));
         }
         let gap = self.log_end_offset..base;
         let is_listed =
             self.lost_listed.iter().any(|lost| lost.start < gap.end && gap.start < lost.end);
-        if self.orphan_below(base).is_some() && !self.rules.is_deleted_below(base) {
+        let has_orphan = self.orphans.range(gap.clone()).next().is_some();
+        if has_orphan && !self.rules.is_deleted_below(base) {
             self.add_missing(base, "a segment is gone")?;
         } else if is_listed && !gap.is_empty() {
             self.add_missing(base, "a segment is gone or has lost its end")?;
@@ -168,8 +169,12 @@ impl Surveyor<'_> {
 
     fn has_lost_indexed_batches(&self, next_base: Offset) -> io::Result<bool> {
         let gap = self.log_end_offset..next_base;
-        let Some(segment) = self.segment.filter(|_| !gap.is_empty()) else { return Ok(false) };
-        Ok(self.rules.is_indexed_loss(gap, &self.index_files().last_offsets(segment)?))
+        match self.segment {
+            Some(segment) if !gap.is_empty() => {
+                Ok(self.rules.is_indexed_loss(gap, &self.index_files().last_offsets(segment)?))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// False if the log ends in this segment with a torn tail.
@@ -206,13 +211,9 @@ impl Surveyor<'_> {
     ) -> io::Result<Option<(u64, String)>> {
         let mut reader = BatchReader::new(Arc::clone(file), bytes.start, bytes.end);
         while let Some((position, batch)) = reader.next()? {
-            if let Some(defect) = self.rules.defect(
-                file.as_ref(),
-                position,
-                &batch,
-                self.log_end_offset,
-                next_base,
-            )? {
+            let end = self.log_end_offset;
+            let defect = self.rules.defect(file.as_ref(), position, &batch, end, next_base)?;
+            if let Some(defect) = defect {
                 return Ok(Some((position, defect)));
             }
             self.on_valid_batch(position, &batch);
@@ -263,11 +264,10 @@ impl Surveyor<'_> {
             }
             return;
         }
-        match read_marker(header, batch).filter(|_| self.open.contains_key(&id)) {
-            Some(ended) => {
-                self.close(header.base_offset, marker(id, header.producer_epoch, ended.outcome))
-            }
-            None => _ = self.open.remove(&id),
+        if self.open.remove(&id).is_some()
+            && let Some(ended) = read_marker(header, batch)
+        {
+            self.close(header.base_offset, marker(id, header.producer_epoch, ended.outcome));
         }
     }
 
@@ -311,13 +311,8 @@ impl Surveyor<'_> {
             let header = self.with_corrected_epoch(header);
             self.track(&header, &bytes);
             let offsets = header.base_offset..header.last_offset().plus(1);
-            self.add(self.finding(
-                segment,
-                bad.bytes.clone(),
-                offsets,
-                Kind::Header(header),
-                cause,
-            ));
+            let kind = Kind::Header(header);
+            self.add(self.finding(segment, bad.bytes.clone(), offsets, kind, cause));
             return Ok(());
         }
         self.has_lost_end |= bad.resumes_at.or(next_base).is_none() && bad.framed().is_none();
@@ -420,11 +415,6 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// The first index without a `.log` from the log end offset up to `end`.
-    fn orphan_below(&self, end: Offset) -> Option<Offset> {
-        self.orphans.range(self.log_end_offset..).next().copied().filter(|base| *base < end)
-    }
-
     fn finding(
         &self,
         segment: Offset,
@@ -466,12 +456,8 @@ pub(crate) fn marker(
     outcome: TransactionResult,
 ) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id, epoch };
-    TransactionMarker {
-        producer,
-        outcome,
-        coordinator_epoch: 0,
-        version: TransactionVersion::default(),
-    }
+    let version = TransactionVersion::default();
+    TransactionMarker { producer, outcome, coordinator_epoch: 0, version }
 }
 
 /// Undoes the change of one byte in a batch as small as a marker, if its checksum identifies one.

@@ -21,7 +21,7 @@ use highwater_types::{Offset, ProducerId, TopicId};
 
 use super::firing_log::{Intent, read_list, read_offset};
 use super::offset_set::OffsetSet;
-use super::run::{damage, verified};
+use super::run::{damage, file_name, verified};
 
 pub const CHECKPOINT_FILE: &str = "schedule-index.state";
 const VERSION: i16 = 0;
@@ -92,6 +92,10 @@ impl Checkpoint {
         bytes
     }
 
+    pub(super) fn run_files(&self) -> Vec<String> {
+        self.runs.iter().flatten().copied().map(file_name).collect()
+    }
+
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
         let from = &mut Reader::new(verified(bytes)?, false);
         match Self::read(from) {
@@ -121,10 +125,5 @@ impl Checkpoint {
 
 /// The names of the files that a checkpoint refers to.
 pub fn run_files_of(checkpoint: &[u8]) -> io::Result<Vec<String>> {
-    Ok(Checkpoint::decode(checkpoint)?
-        .runs
-        .concat()
-        .into_iter()
-        .map(super::run::file_name)
-        .collect())
+    Ok(Checkpoint::decode(checkpoint)?.run_files())
 }

@@ -23,6 +23,8 @@ use highwater_records::scan::StoredBatch;
 use highwater_types::wire::{Reader, Writer};
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicId, TopicName, TransactionResult};
 
+use crate::error::invalid_data;
+
 const KEY: [u8; 4] = *b"\0\0HW";
 const VERSION: i16 = 0;
 const INTENT: i16 = 0;
@@ -159,7 +161,7 @@ impl Control {
             let offset = header.base_offset;
             let reason =
                 format!("the firing log at offset {offset} is malformed or from a newer version");
-            io::Error::new(io::ErrorKind::InvalidData, reason)
+            invalid_data(reason)
         })
     }
 }

@@ -183,14 +183,12 @@ impl History {
                 Ok(Instruction::CancelId(id)) => Change::CancelId(id.to_vec()),
                 Ok(Instruction::CancelOffset(cancelled)) => Change::CancelOffset(cancelled),
                 Ok(Instruction::Deliver(deliver)) => {
-                    let id = deliver.id.map(<[u8]>::to_vec);
-                    let target = deliver.topic.map(str::to_owned);
                     let record = Scheduled {
                         partition: self.partition,
                         offset,
                         due: deliver.due,
-                        id,
-                        target,
+                        id: deliver.id.map(<[u8]>::to_vec),
+                        target: deliver.topic.map(str::to_owned),
                         state: State::Uncommitted,
                     };
                     if !self.matters(&record) {
@@ -260,9 +258,9 @@ impl History {
             Control::Event(Event::Outcome { target, fired }) => {
                 let target = TopicPartition { topic: target.topic, partition: target.partition };
                 // This overrides a cancellation that came while the record was being fired.
-                fired
-                    .into_iter()
-                    .for_each(|(offset, at)| self.finish(offset, State::Fired(target.clone(), at)));
+                for (offset, at) in fired {
+                    self.finish(offset, State::Fired(target.clone(), at));
+                }
             }
             Control::Event(Event::Expired(offsets)) => {
                 offsets.into_iter().for_each(|offset| self.finish(offset, State::Expired));

@@ -13,7 +13,7 @@ use highwater_types::{Offset, Timestamp, TopicId};
 use super::checkpoint::{CHECKPOINT_FILE, Checkpoint, ReplayState, SavedClock};
 use super::firing_log::Intent;
 use super::reading::header_at;
-use super::run::{FILE_PREFIX, RUN_SUFFIX, Run, damage, file_name};
+use super::run::{FILE_PREFIX, RUN_SUFFIX, Run, damage};
 use super::table::{Flush, Kind, Table};
 use super::timer::{Timer, TimerKey};
 use super::undecided::UndecidedBatches;
@@ -54,8 +54,8 @@ impl ScheduleIndex {
     pub fn empty(topic_id: TopicId) -> Self {
         Self {
             state: ReplayState::default(),
-            by_due_time: Table::new(Kind::ByDueTime, Vec::new()),
-            by_id: Table::new(Kind::ById, Vec::new()),
+            by_due_time: Table::new(Kind::ByDueTime),
+            by_id: Table::new(Kind::ById),
             wheel: Wheel::new(),
             undecided: UndecidedBatches::default(),
             unsaved_bytes: 0,
@@ -194,15 +194,10 @@ impl ScheduleIndex {
     /// taken.
     pub fn begin_checkpoint(&mut self, clock: SavedClock) -> CheckpointWork {
         self.unsaved_bytes = 0;
-        CheckpointWork {
-            checkpoint: Checkpoint {
-                topic_id: self.topic_id,
-                clock,
-                state: self.state.clone(),
-                runs: Default::default(),
-            },
-            tables: [self.by_due_time.freeze(), self.by_id.freeze()],
-        }
+        let state = self.state.clone();
+        let checkpoint =
+            Checkpoint { topic_id: self.topic_id, clock, state, runs: Default::default() };
+        CheckpointWork { checkpoint, tables: [self.by_due_time.freeze(), self.by_id.freeze()] }
     }
 
     pub fn install(&mut self, written: WrittenRuns) {
@@ -233,8 +228,7 @@ impl CheckpointWork {
         self.checkpoint.runs = runs.each_ref().map(|runs| runs.iter().map(|run| run.id).collect());
         files.sync_dir(directory)?;
         write_atomically(files, &directory.join(CHECKPOINT_FILE), &self.checkpoint.encode())?;
-        let current: Vec<_> = self.checkpoint.runs.concat().into_iter().map(file_name).collect();
-        remove_runs_except(files, directory, &current)?;
+        remove_runs_except(files, directory, &self.checkpoint.run_files())?;
         Ok(WrittenRuns { runs })
     }
 }

@@ -29,8 +29,7 @@ mod timer;
 mod undecided;
 mod wheel;
 
-pub use self::checkpoint::SavedClock;
-pub use self::checkpoint::{CHECKPOINT_FILE, run_files_of};
+pub use self::checkpoint::{CHECKPOINT_FILE, SavedClock, run_files_of};
 pub use self::index::{CheckpointWork, ScheduleIndex, WrittenRuns};
 pub use self::removals::RemovedTarget;
 pub use self::run::is_index_damage;

@@ -11,8 +11,9 @@ use highwater_storage::checksum;
 use highwater_types::{Offset, ProducerId};
 
 use super::timer::Timer;
+use crate::error::invalid_data;
 use crate::read::view::{LogView, ReadError, ReadLimit};
-use crate::slice::{Part, Slice};
+use crate::slice::Slice;
 
 /// The size of one sequential read, unless its first batch is larger.
 const READ_BYTES: usize = 256 << 10;
@@ -24,14 +25,14 @@ pub fn read_batches(view: &LogView, offsets: Range<Offset>) -> io::Result<Vec<u8
         Some(slice) => slice,
         None => view.read_files(offsets.start, limit).map_err(to_io_error)?,
     };
-    copy(&slice, 0..slice.len)
+    slice.load()
 }
 
 /// Iterates over what [`read_batches`] has returned. Fails if its first batch is not whole, or the
 /// offsets go back, which no checksum shows. Reading on from there would repeat forever.
 pub fn whole_batches(bytes: &[u8]) -> io::Result<impl Iterator<Item = (usize, StoredBatch<'_>)>> {
     if !bytes.is_empty() && StoredBatch::first(bytes).is_none() {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has invalid framing"));
+        return Err(invalid_data("a batch has invalid framing"));
     }
     let mut last = None;
     for (_, batch) in scan(bytes) {
@@ -39,7 +40,7 @@ pub fn whole_batches(bytes: &[u8]) -> io::Result<impl Iterator<Item = (usize, St
             && batch.offset_field() <= last
         {
             let text = format!("a batch at offset {} follows offset {last}", batch.offset_field());
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            return Err(invalid_data(text));
         }
     }
     Ok(scan(bytes))
@@ -72,8 +73,7 @@ pub fn for_each_record(
     mut visit: impl FnMut(&BatchHeader, &Record<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let invalid = |error: &dyn std::fmt::Display| {
-        let reason = format!("the batch at offset {} is damaged: {error}", batch.offset_field());
-        io::Error::new(io::ErrorKind::InvalidData, reason)
+        invalid_data(format!("the batch at offset {} is damaged: {error}", batch.offset_field()))
     };
     batch.verify().map_err(|error| invalid(&error))?;
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return Ok(()) };
@@ -106,13 +106,11 @@ pub fn read_records(
         if wanted.is_empty() {
             continue;
         }
-        let bytes = copy(&slice, 0..slice.len)?;
+        let bytes = slice.load()?;
         let batch = StoredBatch::first(&bytes).ok_or(io::ErrorKind::InvalidData)?;
         for_each_record(&batch, |header, record| {
-            if wanted
-                .binary_search_by_key(&record.offset(header), |timer| timer.key.offset())
-                .is_ok()
-            {
+            let offset = record.offset(header);
+            if wanted.binary_search_by_key(&offset, |timer| timer.key.offset()).is_ok() {
                 visit(header, record);
             }
             Ok(())
@@ -132,7 +130,7 @@ fn read_single(
     if timer.position == 0 || range.end > batch.len {
         return Ok(false);
     }
-    let bytes = copy(batch, range)?;
+    let bytes = batch.load_range(range)?;
     let record = Records::new(&bytes, 1).next().and_then(Result::ok);
     let is_intact = checksum::crc32c(&bytes) == timer.crc;
     let record = record.filter(|record| is_intact && record.offset(header) == timer.key.offset());
@@ -147,34 +145,8 @@ pub(super) fn header_at(view: &LogView, offset: Offset) -> io::Result<Option<Bat
 fn locate(view: &LogView, offset: Offset) -> io::Result<Option<(BatchHeader, Slice)>> {
     let one_batch = ReadLimit { end: view.log_end, bytes_max: 1, first_batch_whole: true };
     let slice = view.read_files(offset, one_batch).map_err(to_io_error)?;
-    let header = BatchHeader::parse(&copy(&slice, 0..HEADER_LEN.min(slice.len))?);
+    let header = BatchHeader::parse(&slice.load_range(0..HEADER_LEN.min(slice.len))?);
     Ok(header.map(|header| (header, slice)))
-}
-
-/// Copies a range of a slice, which must contain it.
-fn copy(slice: &Slice, range: Range<usize>) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; range.len()];
-    let mut skip = range.start;
-    let mut rest = &mut bytes[..];
-    for part in &slice.parts {
-        let part_len = match part {
-            Part::Shared(shared) => shared.len(),
-            Part::File { len, .. } => *len,
-        };
-        let from = skip.min(part_len);
-        let (to, later) = rest.split_at_mut(rest.len().min(part_len - from));
-        skip -= from;
-        rest = later;
-        match part {
-            Part::Shared(shared) => to.copy_from_slice(&shared[from..from + to.len()]),
-            Part::File { file, position, .. } => {
-                if file.read_at(to, position + from as u64)? < to.len() {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-            }
-        }
-    }
-    Ok(bytes)
 }
 
 fn to_io_error(error: ReadError) -> io::Error {

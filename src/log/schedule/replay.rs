@@ -19,6 +19,7 @@ use super::headers::{Instruction, record_bytes};
 use super::index::ScheduleIndex;
 use super::reading::{for_each_record, read_batches, read_transaction, whole_batches};
 use super::timer::{Timer, TimerKey, target_hash};
+use crate::error::invalid_data;
 use crate::read::view::LogView;
 
 /// Returns what to add to the due times of a batch to get the scheduler's time.
@@ -74,7 +75,7 @@ impl ScheduleIndex {
         let has_records = self.state.pending.first().is_some() || !self.state.open.is_empty();
         if has_records && next > self.gaps_below {
             let text = format!("offsets {position} to {} are missing", next.plus(-1));
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            return Err(invalid_data(text));
         }
         self.state.position = next;
         Ok(())

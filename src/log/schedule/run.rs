@@ -17,6 +17,8 @@ use highwater_env::{File, FileSystem, OpenMode};
 use highwater_storage::checksum;
 use parking_lot::Mutex;
 
+use crate::error::invalid_data;
+
 /// A key and its value.
 pub(super) type Entry = (u128, u128);
 
@@ -71,7 +73,7 @@ enum Descriptor {
 struct IndexDamage(&'static str);
 
 pub(super) fn damage(reason: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, IndexDamage(reason))
+    invalid_data(IndexDamage(reason))
 }
 
 pub fn is_index_damage(error: &io::Error) -> bool {
@@ -208,14 +210,12 @@ impl Run {
         let len = (self.len - first * BLOCK_ENTRIES).min(count * BLOCK_ENTRIES);
         let bytes = len * ENTRY_BYTES + len.div_ceil(BLOCK_ENTRIES) * CRC_BYTES;
         let mut entries = Vec::with_capacity(len);
-        for block in
-            read_exactly(self.file.get()?.as_ref(), first * BLOCK_BYTES, bytes)?.chunks(BLOCK_BYTES)
-        {
+        let blocks = read_exactly(self.file.get()?.as_ref(), first * BLOCK_BYTES, bytes)?;
+        for block in blocks.chunks(BLOCK_BYTES) {
             let (pairs, _) = verified(block)?.as_chunks::<16>().0.as_chunks::<2>();
-            let decode = |[key, value]: &[[u8; 16]; 2]| {
-                (u128::from_be_bytes(*key), u128::from_be_bytes(*value))
-            };
-            entries.extend(pairs.iter().map(decode));
+            for [key, value] in pairs {
+                entries.push((u128::from_be_bytes(*key), u128::from_be_bytes(*value)));
+            }
         }
         Ok(entries)
     }

@@ -50,8 +50,8 @@ pub(super) struct Flush<'a> {
 type Source<'a> = Box<dyn Iterator<Item = io::Result<Entry>> + 'a>;
 
 impl Table {
-    pub(super) fn new(kind: Kind, runs: Vec<Arc<Run>>) -> Self {
-        Self { kind, active: BTreeMap::new(), frozen: Arc::default(), runs }
+    pub(super) fn new(kind: Kind) -> Self {
+        Self { kind, active: BTreeMap::new(), frozen: Arc::default(), runs: Vec::new() }
     }
 
     pub(super) fn insert(&mut self, (key, value): Entry) {
@@ -66,9 +66,8 @@ impl Table {
         while let (None, Some(run)) = (value, runs.next()) {
             value = run.get(key)?;
         }
-        Ok(value
-            .map(|value| self.offset_of((key, value)))
-            .filter(|offset| pending.contains(*offset)))
+        let offset = value.map(|value| self.offset_of((key, value)));
+        Ok(offset.filter(|offset| pending.contains(*offset)))
     }
 
     /// Iterates over the entries of pending records, from `key` on. Blocks.
@@ -122,13 +121,9 @@ impl Table {
         let mut entries = entries.peekable();
         if entries.peek().is_some() {
             let filtered = if self.kind == Kind::ById { len.min(flush.pending.len()) } else { 0 };
-            runs.push(Arc::new(Run::write(
-                &flush.env.files,
-                flush.directory,
-                flush.env.random.next_u64(),
-                filtered,
-                entries,
-            )?));
+            let id = flush.env.random.next_u64();
+            let run = Run::write(&flush.env.files, flush.directory, id, filtered, entries)?;
+            runs.push(Arc::new(run));
         }
         Ok(runs)
     }

@@ -7,10 +7,8 @@ use std::sync::Arc;
 use highwater_config::TopicSettings;
 use highwater_env::{ByteBudget, BytePermit, DiskSpace, File};
 use highwater_records::format::aborted_index::AbortedEntry;
-use highwater_records::format::offset_index;
-use highwater_records::format::offset_index::OffsetEntry;
-use highwater_records::format::time_index;
-use highwater_records::format::time_index::TimeEntry;
+use highwater_records::format::offset_index::{self, OffsetEntry};
+use highwater_records::format::time_index::{self, TimeEntry};
 use highwater_types::{Offset, Timestamp};
 
 use super::header_scan::{HeaderScan, LocatedBatch};
@@ -96,13 +94,14 @@ impl ActiveState {
     }
 }
 
-/// Encoded index entries that are not yet in the files.
+/// An index of the active segment, partly on disk and partly in memory.
 #[derive(Debug)]
-pub(crate) struct UnsavedEntries {
-    /// The number of entries in the files, which these follow.
-    pub(crate) saved: EntryCounts,
-    pub(crate) offsets: Vec<u8>,
-    pub(crate) times: Vec<u8>,
+pub(crate) struct IndexTail {
+    pub(crate) kind: FileKind,
+    /// The valid length of the file.
+    pub(crate) on_disk: u64,
+    /// The encoded entries that follow it.
+    pub(crate) entries: Vec<u8>,
 }
 
 /// The fields of a batch that rolling and indexing need.
@@ -114,12 +113,9 @@ pub(crate) struct IncomingBatch {
 }
 
 impl From<&LocatedBatch> for IncomingBatch {
-    fn from(start: &LocatedBatch) -> Self {
-        Self {
-            size: start.size,
-            last_offset: start.last_offset,
-            max_timestamp: start.max_timestamp,
-        }
+    fn from(batch: &LocatedBatch) -> Self {
+        let LocatedBatch { size, last_offset, max_timestamp, .. } = *batch;
+        Self { size, last_offset, max_timestamp }
     }
 }
 
@@ -347,22 +343,22 @@ impl ActiveSegment {
 
     /// Writes the pending index entries, and returns both index files.
     pub(crate) fn save_index(&mut self) -> io::Result<[Arc<dyn File>; 2]> {
-        let counts = self.segment.index.counts();
-        let index: &SegmentIndex = &self.segment.index;
-        let offsets = self.open_index(FileKind::OffsetIndex, self.saved.offsets)?;
-        let at = self.saved.offsets * offset_index::ENTRY_LEN;
-        offsets.write_all_at(&index.encode_offsets_from(self.saved.offsets), at as u64)?;
-        self.saved.offsets = counts.offsets;
+        let offsets = self.write_index_tail(&self.offset_index_tail())?;
+        self.saved.offsets = self.segment.index.counts().offsets;
         Ok([offsets, self.save_times()?])
     }
 
     fn save_times(&mut self) -> io::Result<Arc<dyn File>> {
-        let index: &SegmentIndex = &self.segment.index;
-        let times = self.open_index(FileKind::TimeIndex, self.saved.times)?;
-        let at = self.saved.times * time_index::ENTRY_LEN;
-        times.write_all_at(&index.encode_times_from(self.saved.times), at as u64)?;
-        self.saved.times = index.counts().times;
+        let times = self.write_index_tail(&self.time_index_tail())?;
+        self.saved.times = self.segment.index.counts().times;
         Ok(times)
+    }
+
+    fn write_index_tail(&self, tail: &IndexTail) -> io::Result<Arc<dyn File>> {
+        let files = &self.segment.files;
+        let file = if tail.on_disk > 0 { files.open(tail.kind) } else { files.create(tail.kind) }?;
+        file.write_all_at(&tail.entries, tail.on_disk)?;
+        Ok(file)
     }
 
     /// Completes only the time index, before [`ActiveSegment::finish`]. Returns the file to sync.
@@ -393,20 +389,25 @@ impl ActiveSegment {
         if old.index.counts() != self.saved {
             return false;
         }
-        let index = Arc::new(SegmentIndex::new(old.base_offset, self.saved));
-        let new = Segment::new(old.base_offset, Arc::clone(&old.files), index, old.sealed_len);
-        self.segment = Arc::new(new.with_verification_of(old));
+        self.segment = Arc::new(old.with_entries(self.saved).with_verification_of(old));
         self.index_memory = None;
         true
     }
 
-    pub(crate) fn unsaved_entries(&self) -> UnsavedEntries {
-        let index: &SegmentIndex = &self.segment.index;
-        UnsavedEntries {
-            saved: self.saved,
-            offsets: index.encode_offsets_from(self.saved.offsets),
-            times: index.encode_times_from(self.saved.times),
-        }
+    pub(crate) fn index_tails(&self) -> [IndexTail; 2] {
+        [self.offset_index_tail(), self.time_index_tail()]
+    }
+
+    fn offset_index_tail(&self) -> IndexTail {
+        let on_disk = (self.saved.offsets * offset_index::ENTRY_LEN) as u64;
+        let entries = self.segment.index.encode_offsets_from(self.saved.offsets);
+        IndexTail { kind: FileKind::OffsetIndex, on_disk, entries }
+    }
+
+    fn time_index_tail(&self) -> IndexTail {
+        let on_disk = (self.saved.times * time_index::ENTRY_LEN) as u64;
+        let entries = self.segment.index.encode_times_from(self.saved.times);
+        IndexTail { kind: FileKind::TimeIndex, on_disk, entries }
     }
 
     /// Resets the state after a move to a future log, whose files have all index entries and no
@@ -417,13 +418,6 @@ impl ActiveSegment {
         self.preallocated_to = self.position;
         self.preallocate_step = PREALLOCATE_BYTES_MIN;
         self.saved = self.segment.index.counts();
-    }
-
-    fn open_index(&self, kind: FileKind, saved: usize) -> io::Result<Arc<dyn File>> {
-        if saved > 0 {
-            return self.segment.files.open(kind);
-        }
-        self.segment.files.create(kind)
     }
 
     /// Writes the next transaction index entry, which is then either committed or truncated.

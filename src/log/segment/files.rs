@@ -69,10 +69,9 @@ pub(crate) fn base_offset_of(name: &String) -> Option<Offset> {
 }
 
 /// The suffix that follows the extension in the names of a segment's files.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Suffix {
     /// The files are part of the log.
-    #[default]
     None,
     /// Being written by the cleaner.
     Cleaned,
@@ -137,7 +136,12 @@ impl SegmentFiles {
         directory: Arc<Path>,
         base_offset: Offset,
     ) -> Self {
-        let opened = Mutex::new(OpenFiles::closed(directory, Suffix::None));
+        let opened = Mutex::new(OpenFiles {
+            directory,
+            suffix: Suffix::None,
+            is_sealed: false,
+            handles: None,
+        });
         let findings = Findings::default();
         Self { file_system: files, base_offset, cleaned: 0, opened, findings, remote: None }
     }
@@ -148,9 +152,10 @@ impl SegmentFiles {
         directory: Arc<Path>,
         base_offset: Offset,
     ) -> Self {
-        let opened = Mutex::new(OpenFiles::closed(Arc::clone(&directory), Suffix::Cleaned));
-        let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
-        Self { cleaned, opened, ..Self::new(files, directory, base_offset) }
+        let mut segment_files = Self::new(files, directory, base_offset);
+        segment_files.opened.get_mut().suffix = Suffix::Cleaned;
+        segment_files.cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
+        segment_files
     }
 
     /// For a remote segment of the same log.
@@ -305,8 +310,7 @@ impl SegmentFiles {
 
     /// Drops the cached descriptors and memory maps. Readers keep the ones that they hold.
     pub(crate) fn close(&self) {
-        let mut opened = self.opened.lock();
-        opened.close();
+        self.opened.lock().handles = None;
     }
 
     /// Renames the existing files of these kinds, and returns their new paths. The `.log` is
@@ -339,17 +343,9 @@ impl SegmentFiles {
 }
 
 impl OpenFiles {
-    fn closed(directory: Arc<Path>, suffix: Suffix) -> Self {
-        Self { directory, suffix, is_sealed: false, handles: None }
-    }
-
-    fn close(&mut self) {
-        self.handles = None;
-    }
-
     /// Records that the files are now in `directory`.
     pub(crate) fn move_to(&mut self, directory: &Arc<Path>) {
-        self.close();
+        self.handles = None;
         self.directory = Arc::clone(directory);
     }
 

@@ -109,9 +109,8 @@ impl Segment {
                 Some(Some(_)) | None => {}
             }
         }
-        Ok(self
-            .fall_back_to_scan(FileKind::OffsetIndex, len, Access::Blocking)?
-            .offset_ceiling(position))
+        let scanned = self.fall_back_to_scan(FileKind::OffsetIndex, len, Access::Blocking)?;
+        Ok(scanned.offset_ceiling(position))
     }
 
     fn confirms_ceiling(&self, entry: OffsetEntry, at_least: u64, len: u64) -> io::Result<bool> {
@@ -126,21 +125,15 @@ impl Segment {
 
     /// Returns an offset before whose batch all records are older than `time`. Blocks.
     pub(crate) fn time_floor(&self, time: Timestamp, len: u64) -> io::Result<Offset> {
-        if !self.has_damaged_index() {
-            let open_index = || self.open_time_index();
-            if let Some(floors) = unless_damaged(self.index.time_floors(time, open_index))? {
-                // Equal timestamps can make one wrong entry look right, so the search starts at
-                // the entry before it.
-                let is_increasing =
-                    floors.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
-                if is_increasing && self.confirms_times(&floors, len)? {
-                    return Ok(if let [before, _] = floors[..] {
-                        before.offset
-                    } else {
-                        self.base_offset
-                    });
-                }
-            }
+        // Equal timestamps can make one wrong entry look right, so the search starts at the entry
+        // before it.
+        if !self.has_damaged_index()
+            && let Some(floors) =
+                unless_damaged(self.index.time_floors(time, || self.open_time_index()))?
+            && floors.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset)
+            && self.confirms_times(&floors, len)?
+        {
+            return Ok(if let [before, _] = floors[..] { before.offset } else { self.base_offset });
         }
         let scanned = self.fall_back_to_scan(FileKind::TimeIndex, len, Access::Blocking)?;
         Ok(scanned.time_floor(time).unwrap_or(self.base_offset))
@@ -226,11 +219,8 @@ impl Segment {
             return Ok(None);
         }
         let read = |at| {
-            read_time_entry(
-                self.files.open_once(FileKind::TimeIndex)?.as_ref(),
-                self.base_offset,
-                at,
-            )
+            let file = self.files.open_once(FileKind::TimeIndex)?;
+            read_time_entry(file.as_ref(), self.base_offset, at)
         };
         unless_damaged(entries.checked_sub(1).map(read).transpose())
     }
@@ -242,10 +232,8 @@ impl Segment {
         }
         // Retention must not treat the batches that the scan did not reach as old.
         let entries = self.preexisting().map_or(0, |found| found.time_entries);
-        let indexed = LargestTimestamp::from_entry(
-            self.last_time_entry(entries)?.flatten(),
-            self.base_offset,
-        );
+        let last = self.last_time_entry(entries)?.flatten();
+        let indexed = LargestTimestamp::from_entry(last, self.base_offset);
         Ok(if indexed.timestamp > scanned.largest.timestamp { indexed } else { scanned.largest })
     }
 

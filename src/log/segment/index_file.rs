@@ -4,6 +4,7 @@
 //! lookup has the same result, or the same error, with and without a map. See
 //! `docs/internals/decisions/19-mapped-indexes.md`.
 
+use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 
@@ -42,38 +43,23 @@ impl IndexFile {
     }
 }
 
-/// The memory maps of a sealed segment's indexes.
+/// The memory maps of a sealed segment's indexes. One that was declined is `None`, and is not
+/// retried until the segment has been closed.
 #[derive(Debug, Default)]
 pub(super) struct IndexMaps {
-    offset_index: MapState,
-    time_index: MapState,
-}
-
-#[derive(Debug, Default)]
-enum MapState {
-    #[default]
-    NotTried,
-    /// Not retried until the segment has been closed.
-    Declined,
-    Mapped(Arc<MappedFile>),
+    offset_index: OnceCell<Option<Arc<MappedFile>>>,
+    time_index: OnceCell<Option<Arc<MappedFile>>>,
 }
 
 impl IndexMaps {
     /// Pairs `file` with its map, which the first call creates. Blocks.
-    pub(super) fn attach(&mut self, kind: FileKind, file: Arc<dyn File>) -> IndexFile {
-        let state = match kind {
-            FileKind::OffsetIndex => &mut self.offset_index,
-            FileKind::TimeIndex => &mut self.time_index,
+    pub(super) fn attach(&self, kind: FileKind, file: Arc<dyn File>) -> IndexFile {
+        let slot = match kind {
+            FileKind::OffsetIndex => &self.offset_index,
+            FileKind::TimeIndex => &self.time_index,
             _ => return IndexFile::unmapped(file, Access::Blocking),
         };
-        if matches!(state, MapState::NotTried) {
-            let map = file.map(MAPPED_BYTES_MIN);
-            *state = map.map_or(MapState::Declined, |map| MapState::Mapped(Arc::new(map)));
-        }
-        let map = match state {
-            MapState::Mapped(map) => Some(Arc::clone(map)),
-            MapState::NotTried | MapState::Declined => None,
-        };
+        let map = slot.get_or_init(|| file.map(MAPPED_BYTES_MIN).map(Arc::new)).clone();
         IndexFile { file, access: Access::Blocking, map }
     }
 }

@@ -11,7 +11,6 @@ use highwater_types::{Offset, Timestamp};
 
 use super::access::Access;
 use super::checked_scan::{CheckedScan, Gaps};
-use super::header_scan::LocatedBatch;
 use super::{FileKind, LargestTimestamp, Segment};
 
 /// Both indexes of a segment, built from its batch headers.
@@ -32,11 +31,13 @@ impl ScannedIndex {
         let mut index = Self::new(segment.base_offset, len);
         let mut scan = segment.scan_all(len)?;
         while let Some(batch) = scan.next()? {
-            match batch.ok().and_then(with_index_position) {
-                Some((batch, position)) => {
-                    index.add(position, batch.last_offset, batch.max_timestamp, interval_bytes)
-                }
-                None => index.is_complete = false,
+            if let Ok(batch) = batch
+                && let Ok(position) = i32::try_from(batch.position)
+            {
+                let position = position.cast_unsigned();
+                index.add(position, batch.last_offset, batch.max_timestamp, interval_bytes);
+            } else {
+                index.is_complete = false;
             }
         }
         index.push_time();
@@ -92,10 +93,6 @@ impl ScannedIndex {
     }
 }
 
-fn with_index_position(batch: LocatedBatch) -> Option<(LocatedBatch, u32)> {
-    Some((batch, i32::try_from(batch.position).ok()?.cast_unsigned()))
-}
-
 impl Segment {
     /// A checked scan of the first `len` bytes, through a descriptor of its own.
     fn scan_all(&self, len: u64) -> io::Result<CheckedScan> {
@@ -104,11 +101,8 @@ impl Segment {
             Some(found) if found.len == len => found.end_offset.min(indexable_end),
             _ => indexable_end,
         };
-        CheckedScan::new(
-            self.scan_once(self.base_offset, len)?,
-            self.base_offset..end,
-            Gaps::Expected,
-        )
+        let scan = self.scan_once(self.base_offset, len)?;
+        CheckedScan::new(scan, self.base_offset..end, Gaps::Expected)
     }
 
     /// Compares every entry of both preexisting indexes with the batches, and reports mismatches.

@@ -51,7 +51,8 @@ pub(super) struct Segment {
     pub(super) base_offset: Offset,
     /// The length of a sealed segment's `.log`; the view has that of the active segment.
     pub(super) sealed_len: u64,
-    pub(super) files: SegmentFilesRef,
+    /// Shared between an active segment and its sealed form.
+    pub(super) files: Arc<SegmentFiles>,
     pub(super) index: Arc<SegmentIndex>,
     /// The largest timestamp of a sealed segment, loaded on first use.
     largest: OnceLock<LargestTimestamp>,
@@ -70,9 +71,6 @@ struct Verification {
     checks: IndexChecks,
 }
 
-/// Shared between an active segment and its sealed form.
-pub(super) type SegmentFilesRef = Arc<SegmentFiles>;
-
 /// Largest timestamp in a segment and the last offset of the batch that first reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LargestTimestamp {
@@ -84,10 +82,8 @@ pub(super) struct LargestTimestamp {
 impl LargestTimestamp {
     /// From the last time index entry of the segment at `base_offset`.
     pub(super) fn from_entry(last: Option<TimeEntry>, base_offset: Offset) -> Self {
-        last.map_or(Self::none(base_offset), |TimeEntry { timestamp, offset }| Self {
-            timestamp,
-            offset,
-        })
+        let Some(TimeEntry { timestamp, offset }) = last else { return Self::none(base_offset) };
+        Self { timestamp, offset }
     }
 
     /// For a segment without timestamps.
@@ -99,7 +95,7 @@ impl LargestTimestamp {
 impl Segment {
     pub(super) fn new(
         base_offset: Offset,
-        files: SegmentFilesRef,
+        files: Arc<SegmentFiles>,
         index: Arc<SegmentIndex>,
         sealed_len: u64,
     ) -> Self {
@@ -118,16 +114,14 @@ impl Segment {
     /// A sealed segment whose largest timestamp is known.
     pub(super) fn sealed(
         base_offset: Offset,
-        files: SegmentFilesRef,
+        files: Arc<SegmentFiles>,
         index: Arc<SegmentIndex>,
         sealed_len: u64,
         largest: LargestTimestamp,
     ) -> Self {
         files.mark_sealed();
-        Self {
-            largest: OnceLock::from(largest),
-            ..Self::new(base_offset, files, index, sealed_len)
-        }
+        let segment = Self::new(base_offset, files, index, sealed_len);
+        Self { largest: largest.into(), ..segment }
     }
 
     /// A segment in the object store. Its indexes were built from verified batches.
@@ -166,11 +160,8 @@ impl Segment {
     pub(super) fn set_preexisting(&self, len: u64, end: Offset, has_transaction_index: bool) {
         if len > 0 {
             let time_entries = self.index.counts().times;
-            self.checks().preexisting.get_or_init(|| Preexisting {
-                len,
-                end_offset: end,
-                time_entries,
-            });
+            let preexisting = Preexisting { len, end_offset: end, time_entries };
+            self.checks().preexisting.get_or_init(|| preexisting);
         }
         if has_transaction_index {
             self.set_txn_index_unverified(end);
@@ -321,11 +312,9 @@ pub(super) struct SegmentList {
 impl SegmentList {
     pub(super) fn new(sealed: Vec<Arc<Segment>>, active: Arc<Segment>) -> Self {
         let remote_count = sealed.partition_point(|segment| segment.files.remote().is_some());
-        let bytes =
-            |segments: &[Arc<Segment>]| segments.iter().map(|segment| segment.sealed_len).sum();
         let (remote, local) = sealed.split_at(remote_count);
-        let remote_bytes = bytes(remote);
-        let sealed_bytes = bytes(local);
+        let remote_bytes = remote.iter().map(|segment| segment.sealed_len).sum();
+        let sealed_bytes = local.iter().map(|segment| segment.sealed_len).sum();
         Self { sealed, active, sealed_bytes, remote_count, remote_bytes }
     }
 
@@ -358,11 +347,7 @@ impl SegmentList {
     }
 
     pub(super) fn get(&self, number: usize) -> Option<&Arc<Segment>> {
-        match number.cmp(&self.sealed.len()) {
-            std::cmp::Ordering::Less => self.sealed.get(number),
-            std::cmp::Ordering::Equal => Some(&self.active),
-            std::cmp::Ordering::Greater => None,
-        }
+        if number == self.sealed.len() { Some(&self.active) } else { self.sealed.get(number) }
     }
 }
 

@@ -82,6 +82,13 @@ impl Tail {
         }
         at == end
     }
+
+    /// Returns a copy with `last` added and the chunks beyond the size limit removed.
+    fn with(&self, last: TailChunk) -> Self {
+        let keep_from = last.position.saturating_sub(TAIL_BYTES_MAX as u64);
+        let kept = self.chunks.iter().filter(|chunk| chunk.position >= keep_from);
+        Self { chunks: kept.cloned().chain([last.clone()]).collect(), ..Self::default() }
+    }
 }
 
 impl TailChunk {
@@ -201,14 +208,5 @@ impl TailWriter {
         } else if filled_in_ms > SLOW_FILL_MS {
             self.next_chunk_bytes = (self.next_chunk_bytes / 2).max(CHUNK_BYTES_MIN);
         }
-    }
-}
-
-impl Tail {
-    /// Returns a copy with `last` added and the chunks beyond the size limit removed.
-    fn with(&self, last: TailChunk) -> Self {
-        let keep_from = last.position.saturating_sub(TAIL_BYTES_MAX as u64);
-        let kept = self.chunks.iter().filter(|chunk| chunk.position >= keep_from);
-        Self { chunks: kept.cloned().chain([last.clone()]).collect(), ..Self::default() }
     }
 }

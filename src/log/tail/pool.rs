@@ -93,10 +93,8 @@ impl TailPool {
             self.try_trim();
         }
         let capacity = capacity_for(len);
-        if let Some(allocation) = self.free.try_lock().and_then(|mut free| free.pop(capacity)) {
-            return Some(Lease { allocation: Some(allocation), pool: Arc::clone(self) });
-        }
-        let allocation = self.allocate(capacity).or_else(|| {
+        let reused = self.free.try_lock().and_then(|mut free| free.pop(capacity));
+        let allocation = reused.or_else(|| self.allocate(capacity)).or_else(|| {
             // Freeing unused chunks of other sizes may release enough budget.
             self.try_trim();
             self.allocate(capacity)

@@ -11,7 +11,7 @@ use highwater_storage::remote::RemoteStorage;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use parking_lot::MutexGuard;
 
-use super::{LogOwner, Replaced, Tier, TierError, TieredLog, Uploaded};
+use super::{LogOwner, Replaced, Tier, TierError, TieredLog, Uploaded, empty_manifest};
 use crate::recovery::tier_manifest::remove_offloaded;
 use crate::write::remote::RemotePart;
 
@@ -40,13 +40,7 @@ impl ManifestLock<'_> {
         let (env, directory, topic_id) = found.ok_or(TierError::Stopped)?;
         // A leader must be able to delete what its predecessor uploaded and never committed.
         let id = if storage.is_of_cluster() { 0 } else { env.random.next_u64() };
-        let manifest = TierManifest {
-            id,
-            topic_id,
-            partition,
-            local_start: Offset::ZERO,
-            segments: Vec::new(),
-        };
+        let manifest = empty_manifest(id, topic_id, partition);
         let files = env.files.as_ref();
         let mut file = MirroredFile::new(FILE_NAME);
         // A failed attempt may have left a copy. The sync also makes the cleaner's last swap

@@ -11,10 +11,10 @@ use highwater_records::format::{leader_epochs, producer_snapshot};
 use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::{Offset, Timestamp};
 
+use crate::error::invalid_data;
 use crate::producer_state::snapshots::SnapshotBatches;
 use crate::read::view::LogView;
 use crate::segment::batch_reader::BatchReader;
-use crate::segment::{FileKind, file_name};
 use crate::write::directory_sync::Unsynced;
 use crate::write::log::{Log, SyncWork};
 
@@ -64,7 +64,7 @@ impl Log {
     /// Blocks to open one file.
     pub fn export(&self) -> io::Result<LogExport> {
         let untiered_start = self.view.untiered_start();
-        let path = self.directory.join(file_name(untiered_start, FileKind::Snapshot));
+        let path = self.snapshot_path(untiered_start);
         let open = || self.env.files.open(&path, OpenMode::ReadOnly);
         Ok(LogExport {
             view: Arc::clone(&self.view),
@@ -103,9 +103,8 @@ impl LogExport {
 /// The successor could not rebuild a damaged snapshot, and would forget open transactions.
 fn read_snapshot(file: &dyn File) -> io::Result<Vec<u8>> {
     let bytes = file.read_all()?;
-    producer_snapshot::verify(&bytes).map_err(|damage| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("the producer snapshot: {damage}"))
-    })?;
+    let verified = producer_snapshot::verify(&bytes);
+    verified.map_err(|damage| invalid_data(format!("the producer snapshot: {damage}")))?;
     Ok(bytes)
 }
 
@@ -182,5 +181,5 @@ impl LogView {
 }
 
 fn invalid(offset: Offset, cause: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the batch at offset {offset}: {cause}"))
+    invalid_data(format!("the batch at offset {offset}: {cause}"))
 }

@@ -19,6 +19,7 @@ use highwater_storage::remote::BlockCache;
 use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::Offset;
 
+use crate::error::invalid_data;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::ProducerState;
 use crate::producer_state::snapshots::{SnapshotBatches, read_producer_state};
@@ -100,17 +101,11 @@ impl<'a> LogImports<'a> {
     }
 }
 
-impl std::fmt::Debug for LogImports<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogImports").field("root", &self.root).finish_non_exhaustive()
-    }
-}
-
 impl LogImport {
     fn create(args: OpenLog, state: &LogState<'_>) -> io::Result<Self> {
         let args = OpenLog { cleaned_to: state.cleaned_to.unwrap_or(Offset::ZERO), ..args };
         let manifest = Some(state.tier_manifest).filter(|bytes| !bytes.is_empty());
-        let manifest = manifest.map(TierManifest::decode).transpose().map_err(invalid)?;
+        let manifest = manifest.map(TierManifest::decode).transpose().map_err(invalid_data)?;
         let epochs = leader_epochs::decode(state.leader_epochs).unwrap_or_default();
         let epochs = Arc::new(LeaderEpochCache::new(epochs));
         let log = create_log(&args, state.untiered_start, epochs, state.producers)?;
@@ -137,13 +132,8 @@ impl LogImport {
         let (mut log, manifest) = self.complete(directory)?;
         log.write_metadata()?;
         log.save_leader_epochs()?;
-        manifest.map_or(Ok(()), |manifest| {
-            MirroredFile::new(FILE_NAME).write(
-                log.env.files.as_ref(),
-                directory,
-                &manifest.encode(),
-            )
-        })
+        let Some(manifest) = manifest else { return Ok(()) };
+        MirroredFile::new(FILE_NAME).write(log.env.files.as_ref(), directory, &manifest.encode())
     }
 
     fn complete(mut self, directory: &Path) -> io::Result<(Log, Option<TierManifest>)> {
@@ -190,7 +180,7 @@ fn create_log(
     if !snapshot.is_empty() {
         let file = MemoryFile(Bytes::copy_from_slice(snapshot));
         read_producer_state(&file, &mut producer_state, now, args.producer_id_expiration_ms)?
-            .map_err(invalid)?;
+            .map_err(invalid_data)?;
         let path = directory.join(file_name(base, FileKind::Snapshot));
         args.env.files.open(&path, OpenMode::CreateNew)?.write_all_at(snapshot, 0)?;
     }
@@ -215,8 +205,4 @@ fn create_log(
     log.take_producer_snapshot()?;
     log.active.log()?;
     Ok(log)
-}
-
-fn invalid(error: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }

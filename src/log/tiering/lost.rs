@@ -74,13 +74,12 @@ pub fn damaged_segments(
         return Ok(Vec::new());
     }
     let manifest = TierManifest::decode(state.tier_manifest).map_err(io::Error::other)?;
+    let epochs = leader_epochs::decode(state.leader_epochs).unwrap_or_default();
     let mut survey = Survey {
         store: Arc::clone(store),
         folder: RemoteFolder::of(&manifest, None),
         state,
-        epochs: LeaderEpochCache::new(
-            leader_epochs::decode(state.leader_epochs).unwrap_or_default(),
-        ),
+        epochs: LeaderEpochCache::new(epochs),
         invalid: InvalidSegments::new(),
         intact: Vec::new(),
         holes: Vec::new(),

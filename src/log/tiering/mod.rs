@@ -32,8 +32,8 @@ use std::sync::Arc;
 
 use highwater_config::TopicSettings;
 use highwater_env::Env;
-use highwater_records::format::tier_manifest::RemoteSegment;
-use highwater_types::{Offset, Timestamp};
+use highwater_records::format::tier_manifest::{RemoteSegment, TierManifest};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use parking_lot::Mutex;
 
 pub use self::commit::ManifestLock;
@@ -124,5 +124,27 @@ impl TieredLog {
             })
         });
         snapshot.flatten().ok_or(TierError::Stopped)
+    }
+}
+
+fn empty_manifest(id: u64, topic_id: TopicId, partition: PartitionIndex) -> TierManifest {
+    TierManifest { id, topic_id, partition, local_start: Offset::ZERO, segments: Vec::new() }
+}
+
+/// The entry of an object that has no batch yet.
+fn empty_entry(id: u64, leader_epoch: LeaderEpoch, base_offset: Offset) -> RemoteSegment {
+    RemoteSegment {
+        id,
+        leader_epoch,
+        base_offset,
+        end_offset: base_offset,
+        lens: [0; 4],
+        checksum: 0,
+        txn_index_checksum: 0,
+        first_timestamp: Timestamp::NONE,
+        largest_timestamp: Timestamp::NONE,
+        modified: Timestamp::NONE,
+        offset_of_largest: base_offset,
+        last_abort_marker: Offset::NONE,
     }
 }

@@ -65,12 +65,8 @@ impl TieredLog {
         if copy_lag_ms == 0 || u64::try_from(copy_lag_bytes).is_ok_and(|lag| newer_bytes >= lag) {
             return Ok(true);
         }
-        let age_ms = self
-            .env
-            .clock
-            .wall()
-            .get()
-            .saturating_sub(segment.largest_timestamp()?.timestamp.get());
+        let now = self.env.clock.wall();
+        let age_ms = now.get().saturating_sub(segment.largest_timestamp()?.timestamp.get());
         // A timestamp in the future must not keep a segment from the store.
         Ok(copy_lag_ms > 0 && !(0..copy_lag_ms).contains(&age_ms))
     }
@@ -99,11 +95,8 @@ impl TieredLog {
             ..*self.settings
         };
         let high_watermark = deletable_end.min(manifest.tiered_end());
-        let bounds = Bounds {
-            now: self.env.clock.expiry_time(),
-            log_start_offset: Offset::ZERO,
-            high_watermark,
-        };
+        let now = self.env.clock.expiry_time();
+        let bounds = Bounds { now, log_start_offset: Offset::ZERO, high_watermark };
         let dropped = &ages[..retention::plan(&ages, &settings, &bounds)];
         // Without a producer snapshot, the open transactions at the local start offset could be
         // found only by downloading the log.

@@ -86,16 +86,12 @@ impl Tier {
 impl TieredLog {
     fn download(&self, entry: &RemoteSegment) -> Result<Segment, TierError> {
         use ObjectPart::{Log, OffsetIndex, TimeIndex, TransactionIndex};
-        let files = SegmentFiles::new(
-            Arc::clone(&self.env.files),
-            Arc::clone(&self.directory),
-            entry.base_offset,
-        );
+        let directory = Arc::clone(&self.directory);
+        let files = SegmentFiles::new(Arc::clone(&self.env.files), directory, entry.base_offset);
         let mut checksum = 0;
         let mut buffer = vec![0; COPY_BYTES];
-        for (part, kind) in
-            [Log, OffsetIndex, TimeIndex, TransactionIndex].into_iter().zip(FileKind::SEGMENT_FILES)
-        {
+        let parts = [Log, OffsetIndex, TimeIndex, TransactionIndex];
+        for (part, kind) in parts.into_iter().zip(FileKind::SEGMENT_FILES) {
             let source = self.remote.folder.open(entry, part)?;
             let target = files.create(kind)?;
             for position in (0..entry.len(part)).step_by(COPY_BYTES) {

@@ -11,7 +11,7 @@ use highwater_records::format::tier_manifest::LOG_FOLDER;
 use highwater_storage::remote::RemoteStorage;
 use highwater_types::{Timestamp, TopicId};
 
-use super::{LogOwner, Replaced, Tier, TierError, TieredLog};
+use super::{LogOwner, Tier, TierError, TieredLog};
 use crate::segment::remote::RemoteFolder;
 
 /// A request of a killed process can still create an object after the sweep at startup.
@@ -29,29 +29,17 @@ impl Tier {
     ) -> Result<Option<Timestamp>, TierError> {
         let TieredLog { env, remote, .. } = TieredLog::of(owner)?;
         let now = env.clock.wall();
-        let is_unused =
-            |replaced: &&Replaced| replaced.due <= now && Arc::strong_count(&replaced.entry) == 1;
-        let unused = |replaced: &[Replaced]| -> (HashSet<u64>, Vec<String>) {
-            replaced
-                .iter()
-                .filter(is_unused)
-                .map(|replaced| (replaced.entry.id, remote.folder.name_of(&replaced.entry)))
-                .unzip()
-        };
-        let (ids, names) = unused(&self.replaced.lock());
+        let (ids, names): (HashSet<u64>, Vec<String>) = (self.replaced.lock().iter())
+            .filter(|replaced| replaced.due <= now && Arc::strong_count(&replaced.entry) == 1)
+            .map(|replaced| (replaced.entry.id, remote.folder.name_of(&replaced.entry)))
+            .unzip();
         if storage.delete(&names)? {
             self.replaced.lock().retain(|replaced| !ids.contains(&replaced.entry.id));
         }
         let is_swept = self.sweep_if_due(owner, storage, now)?;
         let postponed = self.uploads.lock().postponed_sweep.filter(|time| *time > now);
-        let next = self
-            .replaced
-            .lock()
-            .iter()
-            .map(|replaced| replaced.due)
-            .chain((!is_swept).then_some(now))
-            .chain(postponed)
-            .min();
+        let next_due = self.replaced.lock().iter().map(|replaced| replaced.due).min();
+        let next = [next_due, (!is_swept).then_some(now), postponed].into_iter().flatten().min();
         Ok(next.map(|next| next.max(Timestamp::new(now.get().saturating_add(RETRY_MS)))))
     }
 
@@ -83,7 +71,9 @@ impl Tier {
         uploads.sweep_at = Some(Timestamp::new(now.get().saturating_add(SWEEP_INTERVAL_MS)));
         drop(uploads);
         let swept = self.sweep(owner, storage);
-        self.uploads.lock().sweep_at.take_if(|_| !matches!(swept, Ok(true)));
+        if !matches!(swept, Ok(true)) {
+            self.uploads.lock().sweep_at = None;
+        }
         swept
     }
 
@@ -95,17 +85,14 @@ impl Tier {
         let mut lock = self.lock();
         let mut needed = self.uploads.lock().in_progress.clone();
         let is_uploading = !needed.is_empty();
-        needed.retain(|_| !Mistake::SweepUploads.is_planted());
+        if Mistake::SweepUploads.is_planted() {
+            needed.clear();
+        }
         // This saves a manifest whose last write has failed.
         lock.remove_expired(owner)?;
         let manifest = TieredLog::of(owner)?.remote.manifest;
-        needed.extend(
-            manifest
-                .segments
-                .iter()
-                .chain(lock.0.iter().map(|replaced| &replaced.entry))
-                .map(|entry| entry.id),
-        );
+        needed.extend(manifest.segments.iter().map(|entry| entry.id));
+        needed.extend(lock.0.iter().map(|replaced| replaced.entry.id));
         drop(lock);
         let segments = names.iter().filter(|name| RemoteFolder::ids_in(name).is_some());
         let foreign = segments.filter(|name| folder.id_in(name).is_none()).count();

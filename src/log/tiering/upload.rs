@@ -9,10 +9,10 @@ use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
 use highwater_records::scan::StoredBatch;
 use highwater_storage::checksum::{crc32c, crc32c_append};
 use highwater_storage::remote::{ObjectWriter, RemoteStorage};
-use highwater_types::{LeaderEpoch, Offset, Timestamp};
+use highwater_types::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
-use super::{Tier, TierError, TieredLog, Uploads};
+use super::{Tier, TierError, TieredLog, Uploads, empty_entry};
 use crate::compaction::{Replacement, Throttler};
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::index_rebuild::ScannedIndex;
@@ -42,7 +42,9 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let mut uploads = self.uploads.lock();
         uploads.in_progress.remove(&self.id);
-        uploads.sweep_at.take_if(|_| !self.is_committed);
+        if !self.is_committed {
+            uploads.sweep_at = None;
+        }
     }
 }
 
@@ -90,20 +92,7 @@ impl Uploader<'_> {
     }
 
     pub(super) fn begin(&self, base_offset: Offset) -> io::Result<SegmentObject<'_>> {
-        let entry = RemoteSegment {
-            id: self.log.env.random.next_u64(),
-            leader_epoch: self.leader_epoch,
-            base_offset,
-            end_offset: base_offset,
-            lens: [0; 4],
-            checksum: 0,
-            txn_index_checksum: 0,
-            first_timestamp: Timestamp::NONE,
-            largest_timestamp: Timestamp::NONE,
-            modified: Timestamp::NONE,
-            offset_of_largest: base_offset,
-            last_abort_marker: Offset::NONE,
-        };
+        let entry = empty_entry(self.log.env.random.next_u64(), self.leader_epoch, base_offset);
         let writer = self.storage.create(self.log.remote.folder.name_of(&entry))?;
         let uploads = Arc::clone(&self.tier.uploads);
         uploads.lock().in_progress.insert(entry.id);

@@ -350,10 +350,7 @@ pub fn validate_batch_inline<'a>(
     let limit = rules.decompressed_bytes_max.min(INLINE_DECOMPRESSED_MAX);
     let summary_result = inspect(&header, records, rules, now, limit);
     if limit < rules.decompressed_bytes_max
-        && matches!(
-            summary_result,
-            Err(ReadRecordError::Decompress(DecompressError::TooLarge { .. }))
-        )
+        && let Err(ReadRecordError::Decompress(DecompressError::TooLarge { .. })) = summary_result
     {
         return None;
     }
@@ -410,11 +407,10 @@ pub fn validate_framing(records: &[u8], zstd_allowed: bool) -> Result<BatchHeade
 fn check_header(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, BatchRejection> {
     let header = validate_framing(records, rules.zstd_allowed)?;
     if header.base_offset != Offset::ZERO {
-        let reason = format!(
+        return Err(BatchRejection::invalid(format!(
             "The baseOffset of the record batch in the append should be 0, but it is {}",
             header.base_offset
-        );
-        return Err(BatchRejection::invalid(reason));
+        )));
     }
     if records.len() > usize::try_from(rules.max_message_bytes).unwrap_or(0) {
         return Err(BatchRejection::TooLarge(format!(
@@ -424,10 +420,8 @@ fn check_header(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, Batch
         )));
     }
     if header.crc != compute_crc(records) {
-        return Err(BatchRejection::Corrupt(format!(
-            "Record is corrupt (stored crc = {})",
-            header.crc
-        )));
+        let reason = format!("Record is corrupt (stored crc = {})", header.crc);
+        return Err(BatchRejection::Corrupt(reason));
     }
     header.codec().map_err(|unknown| BatchRejection::UnknownCodec(unknown.to_string()))?;
     check_counts(&header)?;

@@ -78,8 +78,8 @@ impl RecordValidator {
         // If the batch claims LogAppendTime, this is the record's timestamp once that flag is
         // cleared.
         let timestamp = self.base_timestamp.wrapping_add(record.timestamp_delta);
-        if let Some(find_error) = self.find_error(record, timestamp) {
-            self.add(find_error, *record, timestamp);
+        if let Some(error) = self.find_error(record, timestamp) {
+            self.add(error, *record, timestamp);
         }
         self.summary.offsets_in_order &= record.offset_delta == self.index;
         self.summary.max_timestamp = self.summary.max_timestamp.max(Timestamp::new(timestamp));
@@ -100,15 +100,15 @@ impl RecordValidator {
 
     /// Takes the record by value, so that valid records never need to be materialized in memory.
     #[cold]
-    fn add(&mut self, find_error: RecordError, record: Record<'_>, timestamp: i64) {
-        if self.summary.errors.count(find_error) {
-            let text = self.describe(find_error, &record, timestamp);
+    fn add(&mut self, error: RecordError, record: Record<'_>, timestamp: i64) {
+        if self.summary.errors.count(error) {
+            let text = self.describe(error, &record, timestamp);
             self.summary.errors.listed.push((self.index, text));
         }
     }
 
-    fn describe(&self, find_error: RecordError, record: &Record<'_>, timestamp: i64) -> String {
-        match find_error {
+    fn describe(&self, error: RecordError, record: &Record<'_>, timestamp: i64) -> String {
+        match error {
             RecordError::NoKey => "Compacted topic cannot accept message without key".to_owned(),
             RecordError::Timestamp => format!(
                 "Timestamp {timestamp} of message with offset {} is out of range. The timestamp should be within [{}, {}]",
@@ -142,9 +142,9 @@ pub(super) struct RecordErrors {
 
 impl RecordErrors {
     /// Counts an error; returns true if it should also be listed.
-    fn count(&mut self, find_error: RecordError) -> bool {
+    fn count(&mut self, error: RecordError) -> bool {
         self.total += 1;
-        self.has_timestamp_error |= find_error != RecordError::NoKey;
+        self.has_timestamp_error |= error != RecordError::NoKey;
         self.listed.len() < ERRORS_LISTED_MAX
     }
 

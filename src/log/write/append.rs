@@ -93,10 +93,8 @@ impl Log {
     }
 
     pub(crate) fn save_leader_epochs(&mut self) -> io::Result<()> {
-        self.write_files_atomically(&[(
-            LEADER_EPOCH_CHECKPOINT,
-            leader_epochs::encode(self.leader_epoch_cache.entries()),
-        )])?;
+        let bytes = leader_epochs::encode(self.leader_epoch_cache.entries());
+        self.write_files_atomically(&[(LEADER_EPOCH_CHECKPOINT, bytes)])?;
         self.checkpointed_epochs = Arc::clone(&self.leader_epoch_cache);
         Ok(())
     }
@@ -124,9 +122,7 @@ impl Log {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Appended, AppendError> {
-        if let Some(failure) = &self.failure {
-            return Err(AppendError::Io(failure.to_error()));
-        }
+        self.check_not_failed().map_err(AppendError::Io)?;
         if batch.header.has_producer_id()
             && let AppendCheck::Duplicate(original) =
                 self.producer_state.check(batch, self.log_end_offset)?
@@ -264,19 +260,25 @@ impl Log {
         header: &BatchHeader,
         now: Timestamp,
     ) -> io::Result<()> {
-        if self.active.lacks_log_file() {
-            self.unsynced.directories.push(self.directory.to_path_buf());
-        }
         let position = self.active.position;
         let len = batch.bytes.len();
-        let log = Arc::clone(self.active.log()?);
-        self.active.preallocate(len as u64, &self.settings);
+        let log = self.open_for_append(len)?;
         if let Some(buffer) = self.tail.reserve(len, position, header.base_offset, now) {
             batch.write_to(buffer, header.base_offset, header.partition_leader_epoch);
             return log.write_all_at(buffer, position);
         }
         let (head, records) = batch.stored(header.base_offset, header.partition_leader_epoch);
         log.write_both_at(&head, records, position)
+    }
+
+    /// Returns the active `.log`, with space preallocated for the next `len` bytes.
+    pub(super) fn open_for_append(&mut self, len: usize) -> io::Result<Arc<dyn File>> {
+        if self.active.lacks_log_file() {
+            self.unsynced.directories.push(self.directory.to_path_buf());
+        }
+        let log = Arc::clone(self.active.log()?);
+        self.active.preallocate(len as u64, &self.settings);
+        Ok(log)
     }
 
     /// Updates the producer state after a batch has been written.

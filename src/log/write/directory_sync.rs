@@ -43,10 +43,7 @@ impl Log {
         self.reopen_for_sync().map_err(retriable)?;
         let Some(work) = self.take_sync_work() else { return Ok(()) };
         work.files.iter().for_each(|file| file.begin_sync());
-        work.files
-            .iter()
-            .try_for_each(|file| file.sync().inspect_err(|_| _ = file.drop_cache()))
-            .map_err(fatal)?;
+        work.files.iter().try_for_each(|file| sync_or_drop_cache(file.as_ref())).map_err(fatal)?;
         let synced = work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path));
         synced.map_err(|error| {
             if is_resource_exhausted(&error) { retriable(error) } else { fatal(error) }

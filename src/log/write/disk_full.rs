@@ -12,7 +12,7 @@ use highwater_storage::space_reserve;
 use highwater_types::Timestamp;
 
 use super::log::Log;
-use crate::segment::{FileKind, file_name};
+use crate::segment::FileKind;
 
 impl Log {
     /// Rolls the active segment so that retention can delete it. On a full disk the indexes are
@@ -84,7 +84,7 @@ impl Log {
         if !self.lacks_base_snapshot {
             return Ok(false);
         }
-        let path = self.directory.join(file_name(self.log_end_offset, FileKind::Snapshot));
+        let path = self.snapshot_path(self.log_end_offset);
         // The sealed segment may count as synced already, so retention would not wait for a sync.
         let written = self.take_producer_snapshot().and_then(|()| {
             self.env.files.open(&path, OpenMode::ReadOnly)?.sync()?;

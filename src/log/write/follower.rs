@@ -115,15 +115,12 @@ impl Log {
         batches: VerifiedBatches<'a>,
         now: Timestamp,
     ) -> Result<(u32, [VerifiedBatches<'a>; 2]), AppendError> {
-        if let Some(failure) = &self.failure {
-            return Err(AppendError::Io(failure.to_error()));
-        }
+        self.check_not_failed().map_err(AppendError::Io)?;
         let first = batches.first().expect("there is a batch to append");
         assert!(first.offset_field() >= self.log_end_offset, "a follower's log never overlaps");
         self.prepare_for(&first, now).map_err(|error| self.classify_error(error))?;
-        let header = first.header();
-        if let Some(aborted) =
-            header.and_then(|header| self.abort_entry_for(first.bytes(), &header))
+        if let Some(header) = first.header()
+            && let Some(aborted) = self.abort_entry_for(first.bytes(), &header)
         {
             self.index_aborted(&aborted, now)?;
         }
@@ -230,12 +227,7 @@ impl Log {
 
     /// The batches bypass the tail cache, which must not have a hole.
     fn write_run(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.active.lacks_log_file() {
-            self.unsynced.directories.push(self.directory.to_path_buf());
-        }
         self.tail.clear();
-        let log = Arc::clone(self.active.log()?);
-        self.active.preallocate(bytes.len() as u64, &self.settings);
-        log.write_all_at(bytes, self.active.position)
+        self.open_for_append(bytes.len())?.write_all_at(bytes, self.active.position)
     }
 }

@@ -81,10 +81,8 @@ impl Log {
         }
         // Written atomically, because Kafka trusts any index that exists.
         let name = file_name(segment.base_offset, FileKind::TransactionIndex);
-        self.write_files_atomically(&[(
-            &name,
-            aborted.iter().flat_map(AbortedEntry::encode).collect(),
-        )])
+        let entries = aborted.iter().flat_map(AbortedEntry::encode).collect();
+        self.write_files_atomically(&[(&name, entries)])
     }
 
     /// In a log with transactions, gives an active segment without aborts an empty transaction

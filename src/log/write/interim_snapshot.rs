@@ -13,7 +13,6 @@ use highwater_types::Offset;
 
 use super::log::Log;
 use crate::producer_state::snapshots::SnapshotBatches;
-use crate::segment::{FileKind, file_name};
 
 /// Less than this is scanned in a millisecond, which does not justify a file.
 const INTERVAL_BYTES: u64 = 1 << 20;
@@ -74,10 +73,9 @@ impl Log {
     /// Deletes all but the newest `kept` interim snapshots.
     pub(crate) fn prune_interim_snapshots(&mut self, kept: usize) -> io::Result<()> {
         let count = self.interim_snapshots.offsets.len().saturating_sub(kept);
-        self.interim_snapshots.offsets.drain(..count).try_for_each(|offset| {
-            self.env
-                .files
-                .remove_if_there(&self.directory.join(file_name(offset, FileKind::Snapshot)))
-        })
+        let pruned = Vec::from_iter(self.interim_snapshots.offsets.drain(..count));
+        pruned
+            .into_iter()
+            .try_for_each(|at| self.env.files.remove_if_there(&self.snapshot_path(at)))
     }
 }

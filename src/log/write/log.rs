@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_config::TopicSettings;
-use highwater_env::{Env, File, FileSystem};
+use highwater_env::{Env, File, FileSystem, OpenMode};
 use highwater_observe::{Health, warn};
 use highwater_storage::ListedSegment;
 use highwater_types::{
@@ -30,7 +30,7 @@ use crate::producer_state::verification::StaleEpoch;
 use crate::producer_state::{ProducerState, ProducerStateEntry};
 use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
 use crate::segment::active::ActiveSegment;
-use crate::segment::{FileKind, SegmentFiles, SegmentList};
+use crate::segment::{FileKind, SegmentList, file_name};
 use crate::tail::TailWriter;
 use crate::validation::verification_guard::VerificationGuard;
 
@@ -88,20 +88,10 @@ pub struct Log {
     pub(crate) remote: Option<Box<RemotePart>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Failure {
     kind: io::ErrorKind,
     message: String,
-}
-
-impl Failure {
-    pub(crate) fn of(error: &io::Error) -> Self {
-        Self { kind: error.kind(), message: error.to_string() }
-    }
-
-    pub(crate) fn to_error(&self) -> io::Error {
-        io::Error::new(self.kind, self.message.clone())
-    }
 }
 
 /// The files written since the last sync, and the log end offset at that moment.
@@ -204,12 +194,8 @@ impl Log {
         if files.is_empty() && directories.is_empty() {
             return None;
         }
-        Some(SyncWork {
-            files,
-            directories,
-            end: self.log_end_offset,
-            sealed_to: self.active_base_offset(),
-        })
+        let sealed_to = self.active_base_offset();
+        Some(SyncWork { files, directories, end: self.log_end_offset, sealed_to })
     }
 
     /// The `.log` of the active segment, if it is open.
@@ -237,11 +223,9 @@ impl Log {
 
     /// Syncs everything on the calling thread. Blocks; a failure is fatal.
     pub fn sync(&mut self) -> io::Result<()> {
-        if self.unsynced.active {
-            // Reopen here to report a failure: `take_sync_work` would return `None`, which looks
-            // like success.
-            self.active.log()?;
-        }
+        // Reopen here to report a failure: `take_sync_work` would return `None`, which looks like
+        // success.
+        self.reopen_for_sync()?;
         let Some(work) = self.take_sync_work() else { return Ok(()) };
         work.files.iter().for_each(|file| file.begin_sync());
         work.files.iter().try_for_each(|file| sync_or_drop_cache(file.as_ref()))?;
@@ -292,7 +276,7 @@ impl Log {
 
     /// Cancels the verification with this guard after the coordinator has rejected it.
     pub fn cancel_verification(&mut self, producer: ProducerId, guard: VerificationGuard) {
-        self.producer_state.cancel_verification(producer, guard);
+        self.producer_state.verifications.cancel(producer, guard);
     }
 
     /// The first offset of the oldest transaction that is open or whose marker is not below
@@ -384,9 +368,7 @@ impl Log {
     /// Writes the final index entries and a producer snapshot, syncs everything and closes all
     /// files. Blocks. The log remains usable for reads and appends.
     pub fn close(&mut self) -> io::Result<()> {
-        if let Some(failure) = &self.failure {
-            return Err(failure.to_error());
-        }
+        self.check_not_failed()?;
         self.save_rebuilt_indexes();
         if self.active.is_dirty() {
             self.ensure_txn_index_file()?;
@@ -423,14 +405,14 @@ impl Log {
 
     /// Writes a snapshot at the log end offset, and returns the unsynced file.
     pub(crate) fn write_snapshot(&self, batches: SnapshotBatches) -> io::Result<Arc<dyn File>> {
-        let files = SegmentFiles::new(
-            Arc::clone(&self.env.files),
-            Arc::clone(&self.directory),
-            self.log_end_offset,
-        );
-        let file = files.create(FileKind::Snapshot)?;
+        let path = self.snapshot_path(self.log_end_offset);
+        let file = self.env.files.open(&path, OpenMode::CreateOrTruncate)?;
         snapshots::write(file.as_ref(), &self.producer_state, batches)?;
         Ok(file)
+    }
+
+    pub(crate) fn snapshot_path(&self, at: Offset) -> PathBuf {
+        self.directory.join(file_name(at, FileKind::Snapshot))
     }
 
     /// Publishes the current state to readers. Costs one allocation; the rest of a view is shared.
@@ -447,13 +429,11 @@ impl Log {
             self.active_base_offset() <= self.log_end_offset,
             "the active segment begins above the log end offset"
         );
+        let first_open = self.producer_state.first_unstable_offset();
         self.view = Arc::new(LogView {
             log_start: self.log_start_offset,
             log_end: self.log_end_offset,
-            first_open: self
-                .producer_state
-                .first_unstable_offset()
-                .map(|first| self.clamp_to_log(first)),
+            first_open: first_open.map(|first| self.clamp_to_log(first)),
             segments: Arc::clone(&self.segments),
             active_len: self.active.position,
             active_largest: self.active.largest,
@@ -477,12 +457,18 @@ impl Log {
 
     /// Fails the log because its files are unusable. All further appends return `error`.
     pub fn mark_failed(&mut self, error: &io::Error) {
-        self.failure.get_or_insert(Failure::of(error));
+        self.failure.get_or_insert(Failure { kind: error.kind(), message: error.to_string() });
+    }
+
+    /// Returns the error with which the log has failed, if it has.
+    pub(crate) fn check_not_failed(&self) -> io::Result<()> {
+        let Some(Failure { kind, message }) = &self.failure else { return Ok(()) };
+        Err(io::Error::new(*kind, message.clone()))
     }
 
     /// Fails the log after a fatal write error.
     pub(crate) fn fail(&mut self, error: io::Error) -> AppendError {
-        self.failure.get_or_insert(Failure::of(&error));
+        self.mark_failed(&error);
         AppendError::Io(error)
     }
 }

@@ -3,14 +3,12 @@
 //! The state in memory is the source, because those batches may be damaged too.
 
 use std::io;
-use std::path::PathBuf;
 
 use highwater_env::OpenMode;
 use highwater_types::{Offset, Timestamp};
 
 use super::log::Log;
 use crate::producer_state::snapshots;
-use crate::segment::{FileKind, file_name};
 
 impl Log {
     /// Makes sure that a valid snapshot at `end` is on disk, where `end` is the base offset of a
@@ -40,9 +38,5 @@ impl Log {
         }
         let file = self.env.files.open(&path, OpenMode::ReadOnly)?;
         Ok(snapshots::open_transactions(file.as_ref())?.is_some())
-    }
-
-    fn snapshot_path(&self, at: Offset) -> PathBuf {
-        self.directory.join(file_name(at, FileKind::Snapshot))
     }
 }

@@ -10,7 +10,7 @@ use highwater_env::{FileSystem, is_resource_exhausted};
 use highwater_types::{Offset, Timestamp};
 
 use super::log::Log;
-use crate::segment::{FileKind, LargestTimestamp, Segment, SegmentFilesRef, SegmentList, Suffix};
+use crate::segment::{FileKind, LargestTimestamp, Segment, SegmentFiles, SegmentList, Suffix};
 
 /// The retry interval for files that are due but still in use by a reader.
 const RETRY_MS: i64 = 100;
@@ -41,17 +41,13 @@ impl Removal {
 #[derive(Debug)]
 pub(crate) struct PendingDeletion {
     /// Shared with every view that contains the segment.
-    segment: SegmentFilesRef,
+    pub(crate) segment: Arc<SegmentFiles>,
     paths: Vec<PathBuf>,
     /// Earliest time of removal.
     due: Timestamp,
 }
 
 impl PendingDeletion {
-    pub(crate) fn segment(&self) -> &SegmentFilesRef {
-        &self.segment
-    }
-
     /// True once the delay has passed and no view contains the segment.
     fn is_deletable(&self, now: Timestamp) -> bool {
         self.due <= now && Arc::strong_count(&self.segment) == 1
@@ -158,7 +154,7 @@ impl Log {
         let removed = removed.to_vec();
         let active = Arc::clone(&self.segments.active);
         let list = Arc::new(SegmentList::new(kept.to_vec(), active));
-        let new_start = list.get(0).map_or(self.log_end_offset, |first| first.base_offset);
+        let new_start = list[0].base_offset;
         // Publish first, so that no new view contains a segment whose files are renamed.
         self.segments = list;
         if !self.raise_log_start_offset(new_start) {
@@ -229,11 +225,8 @@ impl Log {
     fn queue_deletion(&mut self, segment: &Segment, paths: Vec<PathBuf>, due: Timestamp) {
         // Remaining readers reopen the files on demand.
         segment.files.close();
-        self.pending_deletions.push(PendingDeletion {
-            segment: Arc::clone(&segment.files),
-            paths,
-            due,
-        });
+        let segment = Arc::clone(&segment.files);
+        self.pending_deletions.push(PendingDeletion { segment, paths, due });
     }
 
     /// As [`Log::ages`]. A time index that has lost entries makes its segment look too old, so each
@@ -261,14 +254,9 @@ impl Log {
     fn ages(&self) -> io::Result<Vec<SegmentAge>> {
         let mut ages = Vec::with_capacity(self.segments.sealed.len() + 1);
         for (number, segment) in self.segments.sealed.iter().enumerate() {
-            let end =
-                self.segments.get(number + 1).map_or(self.log_end_offset, |next| next.base_offset);
-            let largest = segment.largest_timestamp()?.timestamp;
-            ages.push(SegmentAge {
-                len: segment.sealed_len,
-                end_offset: end,
-                newest: self.newest(segment, largest)?,
-            });
+            let end_offset = self.segments[number + 1].base_offset;
+            let newest = self.newest(segment, segment.largest_timestamp()?.timestamp)?;
+            ages.push(SegmentAge { len: segment.sealed_len, end_offset, newest });
         }
         ages.push(SegmentAge {
             len: self.active.position,

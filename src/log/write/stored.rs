@@ -8,6 +8,7 @@ use highwater_records::scan::{StoredBatch, scan};
 use highwater_types::LeaderEpoch;
 
 use super::log::Log;
+use crate::error::invalid_data;
 use crate::segment::active::IncomingBatch;
 
 impl Log {
@@ -40,8 +41,7 @@ impl Log {
     fn skip_to_first(&mut self, batches: &[u8]) -> io::Result<()> {
         let first = StoredBatch::first(batches).map(|batch| batch.offset_field());
         let Some(offset) = first.filter(|offset| *offset > self.active_base_offset()) else {
-            let cause = "a batch spans too many offsets to be indexed";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+            return Err(invalid_data("a batch spans too many offsets to be indexed"));
         };
         self.roll_at(offset, self.env.clock.wall())
     }

@@ -10,6 +10,7 @@ use highwater_records::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
 use highwater_types::Offset;
 
 use super::blocks::{Block, Blocks};
+use crate::error::invalid_data;
 use crate::segment::checked_scan::CorruptBatch;
 use crate::segment::{FileKind, Segment};
 
@@ -22,7 +23,7 @@ pub(crate) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> bool {
 /// Reads all entries of a segment's transaction index, which must exist. Blocks.
 pub(crate) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
-    aborted_index::decode(&bytes, segment.base_offset).map_err(invalid)
+    aborted_index::decode(&bytes, segment.base_offset).map_err(invalid_data)
 }
 
 /// Loads the summary of a remote segment's index, unless that has been done. Blocks.
@@ -34,9 +35,9 @@ pub(crate) fn load_if_remote(segment: &Segment) -> io::Result<()> {
     let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
     if crc32c(&bytes) != remote.entry.txn_index_checksum {
         let name = remote.folder.name_of(&remote.entry);
-        return Err(invalid(format!("the transaction index in {name} has a wrong checksum")));
+        return Err(invalid_data(format!("the transaction index in {name} has a wrong checksum")));
     }
-    segment.set_aborted(&aborted_index::decode(&bytes, segment.base_offset).map_err(invalid)?);
+    segment.set_aborted(&aborted_index::decode(&bytes, segment.base_offset).map_err(invalid_data)?);
     Ok(())
 }
 
@@ -76,12 +77,8 @@ impl<'a> EntryReader<'a> {
         if len < bytes.len() || crc32c(&bytes) != block.checksum {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        aborted_index::decode(&bytes, self.segment.base_offset).map_err(invalid)
+        aborted_index::decode(&bytes, self.segment.base_offset).map_err(invalid_data)
     }
-}
-
-fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 /// The result of scanning the batches of a segment for aborted transactions.

@@ -65,12 +65,8 @@ impl Survey<'_> {
             let placeholders = Placeholders { epochs: self.epochs.clone(), now: hole.time };
             let batches = placeholders.cover(hole.covered(), &markers, LeaderEpoch::NONE)?;
             replay.add_batches(&batches);
-            damaged.replacements.push(ReplacementSegment::of_hole(
-                hole,
-                &self.folder,
-                &batches,
-                &aborted,
-            )?);
+            let replacement = ReplacementSegment::of_hole(hole, &self.folder, &batches, &aborted)?;
+            damaged.replacements.push(replacement);
         }
         Ok(())
     }
@@ -93,10 +89,8 @@ impl Hole {
         began_before.map(|entry| {
             let producer = open.iter().find(|producer| producer.id == entry.producer_id);
             let epoch = producer.map_or(ProducerEpoch::new(0), |producer| producer.epoch);
-            (
-                *entry,
-                (entry.last_offset, marker(entry.producer_id, epoch, TransactionResult::Abort)),
-            )
+            let abort = marker(entry.producer_id, epoch, TransactionResult::Abort);
+            (*entry, (entry.last_offset, abort))
         })
     }
 

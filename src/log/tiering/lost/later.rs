@@ -15,6 +15,7 @@ use highwater_types::{Offset, ProducerIdAndEpoch, TransactionResult};
 
 use super::holes::Hole;
 use super::producers::{InvalidSegments, replay};
+use crate::error::invalid_data;
 use crate::segment::remote::RemoteFolder;
 
 /// What follows the start of a hole.
@@ -87,9 +88,8 @@ impl Later<'_> {
             }
             let object = self.folder.name_of(segment);
             let bytes = self.store.get(&object, index)?;
-            let aborted = aborted_index::decode(&bytes, segment.base_offset).map_err(|damage| {
-                io::Error::new(io::ErrorKind::InvalidData, format!("{object}: {damage}"))
-            })?;
+            let aborted = aborted_index::decode(&bytes, segment.base_offset)
+                .map_err(|damage| invalid_data(format!("{object}: {damage}")))?;
             for entry in aborted.iter().filter(|entry| entry.first_offset < offset) {
                 open.retain(|open| open.id != entry.producer_id);
             }

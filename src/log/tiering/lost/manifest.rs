@@ -15,11 +15,13 @@ use highwater_records::format::tier_manifest::{
 };
 use highwater_storage::remote::wal::LogId;
 use highwater_storage::remote::{Store, StoreError};
-use highwater_types::{LeaderEpoch, Offset, Timestamp};
+use highwater_types::{LeaderEpoch, Offset};
 
 use super::producers::{InvalidSegments, ProducerReplay, replay, replay_start};
+use crate::error::invalid_data;
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
+use crate::tiering::{empty_entry, empty_manifest};
 
 /// The id of an entry for offsets that no object has. It is then given up like a lost segment.
 pub(super) const UNKNOWN_SEGMENT: u64 = 0;
@@ -37,13 +39,7 @@ pub fn rebuild_manifest(
     store: &Store,
     (topic_id, partition): LogId,
 ) -> io::Result<Option<RebuiltManifest>> {
-    let mut manifest = TierManifest {
-        id: 0,
-        topic_id,
-        partition,
-        local_start: Offset::ZERO,
-        segments: Vec::new(),
-    };
+    let mut manifest = empty_manifest(0, topic_id, partition);
     let tails = store.read_tails(RemoteFolder::of(&manifest, None).path(), TRAILER_LEN as u64)?;
     let decode = |(name, size, tail): (String, u64, Vec<u8>)| {
         let (manifest_id, named) = from_name(&name, size)?;
@@ -130,7 +126,7 @@ fn fill(gap: &Range<Offset>, next: &RemoteSegment) -> io::Result<Vec<Arc<RemoteS
     let Range { start, end } = *gap;
     if end.get().saturating_sub(start.get()) > MISSING_OFFSETS_MAX {
         let text = format!("a segment that ends at offset {start} is followed by one at {end}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        return Err(invalid_data(text));
     }
     let bases = (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new);
     let unknown = |base_offset: Offset| RemoteSegment {
@@ -157,19 +153,12 @@ pub(super) fn from_name(name: &str, size: u64) -> Option<(u64, RemoteSegment)> {
     let (manifest_id, id) = RemoteFolder::ids_in(name)?;
     let mut fields = name.rsplit('/').next()?.rsplitn(4, '-').skip(2);
     let base_offset = Offset::new(fields.next()?.parse().ok()?);
+    let leader_epoch = LeaderEpoch::new(fields.next()?.parse().ok()?);
     let segment = RemoteSegment {
-        id,
-        leader_epoch: LeaderEpoch::new(fields.next()?.parse().ok()?),
-        base_offset,
-        end_offset: base_offset,
         lens: [size.try_into().ok()?, 0, 0, 0],
-        checksum: 0,
         txn_index_checksum: UNKNOWN_INDEX_CHECKSUM,
-        first_timestamp: Timestamp::NONE,
-        largest_timestamp: Timestamp::NONE,
-        modified: Timestamp::NONE,
         offset_of_largest: Offset::NONE,
-        last_abort_marker: Offset::NONE,
+        ..empty_entry(id, leader_epoch, base_offset)
     };
     Some((manifest_id, segment))
 }

@@ -25,23 +25,19 @@ pub fn update_outdated_copy(
     let bases = segment_bases(files, directory)?;
     let can_continue = |found: &TierManifest| {
         let end = found.tiered_end();
+        let mut segments = found.segments.iter();
         found.id == own.id
-            && found
-                .segments
-                .iter()
-                .all(|segment| segment.id != UNKNOWN_SEGMENT && !is_estimate(segment))
+            && segments.all(|segment| segment.id != UNKNOWN_SEGMENT && !is_estimate(segment))
             && bases.iter().find(|(base, _)| *base >= end).is_none_or(|(base, _)| *base == end)
     };
-    let RebuiltManifest { manifest, producers } = match rebuild_manifest(
-        store,
-        (own.topic_id, own.partition),
-    )? {
+    let rebuilt = rebuild_manifest(store, (own.topic_id, own.partition))?;
+    let RebuiltManifest { manifest, producers } = match rebuilt {
         Some(rebuilt) if can_continue(&rebuilt.manifest) => rebuilt,
         None if own.segments.is_empty() => return Ok(()),
         Some(_) | None => {
             return Err(io::Error::other(
                 "the segments in the object store do not fit this copy. Restore the missing \
-                     objects, or delete its highwater-tier.* files to serve only its local segments",
+                 objects, or delete its highwater-tier.* files to serve only its local segments",
             ));
         }
     };

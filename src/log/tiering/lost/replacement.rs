@@ -113,16 +113,12 @@ fn describe(
     let mut id = DefaultHasher::new();
     (damaged.id, batches, &indexes).hash(&mut id);
     let first = StoredBatch::first(batches);
+    let [offset_index, time_index, txn_index] = parts.each_ref().map(|part| len(part.len()));
     let entry = RemoteSegment {
         id: id.finish(),
         base_offset: offsets.start,
         end_offset: offsets.end,
-        lens: [
-            len(batches.len())?,
-            len(parts[0].len())?,
-            len(parts[1].len())?,
-            len(parts[2].len())?,
-        ],
+        lens: [len(batches.len())?, offset_index?, time_index?, txn_index?],
         checksum: crc32c_append(crc32c(batches), &indexes),
         txn_index_checksum: crc32c(&parts[2]),
         first_timestamp: first.map_or(Timestamp::NONE, |first| first.max_timestamp()),

@@ -44,10 +44,8 @@ pub(super) struct Expected<'a> {
 
 impl Remains {
     pub(super) fn none(segment: &RemoteSegment) -> Self {
-        Self {
-            runs: Vec::new(),
-            aborted: (segment.last_abort_marker == Offset::NONE).then(Vec::new),
-        }
+        let aborted = (segment.last_abort_marker == Offset::NONE).then(Vec::new);
+        Self { runs: Vec::new(), aborted }
     }
 
     /// Downloads the object, which has `size` bytes. Blocks.
@@ -164,11 +162,9 @@ fn restored_header(
     epochs: &LeaderEpochCache,
 ) -> Option<BatchHeader> {
     let intact = bad.intact.filter(|intact| intact.last_offset_delta >= 0)?;
-    let with_epoch = |header: BatchHeader| BatchHeader {
-        partition_leader_epoch: epochs
-            .epoch_at(header.last_offset())
-            .unwrap_or(header.partition_leader_epoch),
-        ..header
+    let with_epoch = |header: BatchHeader| match epochs.epoch_at(header.last_offset()) {
+        Some(partition_leader_epoch) => BatchHeader { partition_leader_epoch, ..header },
+        None => header,
     };
     let contiguous = BatchHeader { base_offset: between.start, ..intact };
     if contiguous.last_offset().plus(1) == between.end {

@@ -12,6 +12,7 @@ use highwater_storage::remote::wal::{LogId, LogState, Section};
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::{Doubt, Emit, Loss};
+use crate::error::invalid_data;
 use crate::loss::{SKIPPED_OFFSETS, empty_batch};
 use crate::repair::{MARKER_BYTES, MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 
@@ -138,7 +139,8 @@ impl JoinedLog {
         appended: &[Vec<u8>],
         emit: Emit<'_>,
     ) -> io::Result<Vec<Loss>> {
-        let common_doubt = if self.may_be_longer(doubt) { doubt.last_cause.clone() } else { None };
+        let is_followed_by_damage = self.doubts_cleared < doubt.count;
+        let common_doubt = if is_followed_by_damage { doubt.last_cause.clone() } else { None };
         if let Some(cause) = self.own_doubt.take().or(common_doubt) {
             self.add_loss(None, &cause, Markers::Possible);
             self.leave_out(SKIPPED_OFFSETS, emit)?;
@@ -149,11 +151,6 @@ impl JoinedLog {
         }
         self.losses.retain(|loss| loss.end.is_none_or(|end| end > self.log_start));
         Ok(self.losses)
-    }
-
-    /// True if there was damage after the last section of this log.
-    fn may_be_longer(&self, doubt: &Doubt) -> bool {
-        self.doubts_cleared < doubt.count
     }
 
     /// Covers the next offsets with empty batches.
@@ -198,20 +195,18 @@ impl JoinedLog {
     ) -> io::Result<()> {
         if end.get().saturating_sub(self.end.get()) > MISSING_OFFSETS_MAX {
             let (topic, partition) = self.id;
-            let text = format!(
+            return Err(invalid_data(format!(
                 "partition {partition} of topic {topic} continues at offset {end}: {cause}"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            )));
         }
         self.add_loss(Some(end), cause, markers);
         self.leave_out(end.get() - self.end.get(), emit)
     }
 
     fn add_loss(&mut self, end: Option<Offset>, cause: &str, markers: Markers) {
-        let undecided = if markers == Markers::Possible {
-            self.open_transactions.iter().copied().collect()
-        } else {
-            Vec::new()
+        let undecided = match markers {
+            Markers::Possible => self.open_transactions.iter().copied().collect(),
+            Markers::None => Vec::new(),
         };
         self.losses.push(Loss { start: self.end, end, cause: cause.to_owned(), undecided });
     }
