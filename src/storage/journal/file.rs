@@ -7,7 +7,7 @@
 //! file is damaged. The length doubles, which costs two more syncs each time. The new part is a
 //! hole, and takes no disk space until it is written.
 //!
-//! Decides when the active file is sealed before it is full.
+//! [`Rotation`] decides when the active file is sealed before it is full.
 //!
 //! A sync after a write to new space must also write the file's metadata, so a small journal that
 //! is overwritten often has the cheapest commits. A checkpoint costs a sync for each log, so many

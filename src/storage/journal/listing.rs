@@ -1,7 +1,7 @@
 //! Finds the files of the journal in a log directory.
 //!
-//! Empty files that record that a journal file exists and how long it is, so that its loss or
-//! truncation is noticed:
+//! Existence marks are empty files. They record that a journal file exists and how long it is, so
+//! that its loss or truncation is noticed:
 //!
 //! ```text
 //! highwater-journal-exists.v1.<0 or 1>.<broker epoch>.<length>

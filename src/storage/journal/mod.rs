@@ -18,7 +18,6 @@
 //! `staging`, `stats`.
 
 mod block;
-mod deferred;
 mod file;
 mod format;
 pub mod guard;
@@ -38,11 +37,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::block::Block;
-pub use self::deferred::DeferredJournal;
 pub use self::file::JournalStats;
 use self::file::{FileLimits, JournalFile, Rotation};
 pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
+pub use self::held::DeferredJournal;
 pub use self::listing::{ExistenceMark, JournalFiles};
 pub use self::reader::{JournalDamage, JournalReader, JournaledBatch};
 

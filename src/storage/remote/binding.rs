@@ -28,9 +28,8 @@ use serde_json::json;
 
 use super::check;
 use super::marker::Marker;
-use super::objects::{Patience, StoreError};
+use super::objects::{FORMAT, MARKER, Patience, StoreError, decode_object, text};
 use super::origin::Origin;
-use super::small_object::{FORMAT, MARKER, decode_object, text};
 use super::store::Store;
 use super::wal::{self, Entry};
 use crate::mirrored_file::MirroredFile;

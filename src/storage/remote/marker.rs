@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::objects::StoreError;
-use super::small_object::{FORMAT, MARKER, decode_object, text};
+use super::objects::{FORMAT, MARKER, StoreError, decode_object, text};
 use super::store::Store;
 
 #[derive(Clone, Debug)]

@@ -1,14 +1,12 @@
 //! An object store, as blocking code uses it (`docs/internals/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
-//!   `connector`, `retry`, `listing_check`, `credentials` and `directory` adapt that crate.
-//! - `mounted` guards a store that is a directory, `overlay` adds objects to one, and `memory` is
-//!   that of a test cluster.
-//! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
-//!   `rates` tells how many there are.
+//!   `connector`, `retry`, `listing_check` and `credentials` adapt that crate.
+//! - `directory` serves and guards a store that is a directory, `overlay` adds objects to a store,
+//!   and `memory` is that of a test cluster.
+//! - `store` runs and counts its requests, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
-//! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
-//!   `small_object` has what their objects share.
+//! - `marker`, `binding` and `origin` tie a store to one node, and `check` tests its behaviour.
 //! - `wal` is the write-ahead log of a cluster, and `wal_store` a faster place for its objects.
 //!   Both use `wal_names`.
 //!
@@ -30,16 +28,12 @@ mod directory;
 mod listing_check;
 mod marker;
 mod memory;
-#[cfg(feature = "store")]
-mod mounted;
 mod object;
 mod objects;
 mod origin;
 mod overlay;
-mod rates;
 #[cfg(feature = "store")]
 mod retry;
-mod small_object;
 mod store;
 #[cfg(test)]
 #[cfg(feature = "store")]
@@ -65,8 +59,7 @@ pub use self::memory::MemoryStore;
 pub use self::object::RemoteObject;
 pub use self::objects::{StoreError, is_store_error};
 pub use self::overlay::AddedObject;
-pub use self::rates::RequestRates;
-pub use self::store::{Interruption, Store};
+pub use self::store::{Interruption, RequestRates, Store};
 pub use self::wal_store::{Session as WalStoreSession, Status as WalStoreStatus, WalStore};
 pub use self::writer::ObjectWriter;
 

@@ -1,4 +1,5 @@
-//! The interface to an object store, and its errors.
+//! The interface to an object store, its errors, and what the small JSON objects that describe a
+//! store have in common.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use highwater_env::Clock;
+use serde_json::Value;
 
 /// A request, which starts when it is polled and includes its retries.
 pub(super) type Request<T> = BoxFuture<'static, Result<T, StoreError>>;
@@ -122,4 +124,18 @@ impl From<StoreError> for io::Error {
 /// True if `error` was converted from a [`StoreError`].
 pub fn is_store_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|source| source.is::<StoreError>())
+}
+
+/// The version in the field `format` of every small object.
+pub(super) const FORMAT: u64 = 1;
+pub(super) const SMALL_BYTES_MAX: u64 = 4 << 10;
+/// The name of the small object that says whose the store is.
+pub(super) const MARKER: &str = "cluster";
+
+pub(super) fn decode_object(bytes: &[u8]) -> Option<Value> {
+    serde_json::from_slice::<Value>(bytes).ok().filter(|object| object["format"] == FORMAT)
+}
+
+pub(super) fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
 }

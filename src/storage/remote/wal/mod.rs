@@ -6,16 +6,13 @@
 //! repeated.
 //!
 //! - `format` defines the objects.
-//! - `write` uploads them, and `replay` reads a summary and the objects after it.
-//!   `rows` are those in a WAL store, and `store_requests` runs the requests to it.
-//! - `source` chooses that summary for the log of another incarnation.
+//! - `write` uploads them. `replay` chooses a summary, and reads it and the objects after it.
+//! - `store_requests` runs the requests to a WAL store, and reads the objects that are there.
 //! - `entry` is an object of the metadata log, which has the same format.
 
 mod entry;
 mod format;
 mod replay;
-mod rows;
-mod source;
 mod store_requests;
 #[cfg(test)]
 #[cfg(feature = "store")]
@@ -26,8 +23,7 @@ use highwater_env::Mistake;
 
 pub use self::entry::Entry;
 pub use self::format::{Adoption, Damage, LogId, LogState, Section};
-pub use self::replay::{read_adopted, replay};
-pub use self::source::{Cut, Extent, SourceWal};
+pub use self::replay::{Cut, Extent, SourceWal, read_adopted, replay};
 pub use self::write::{LogObject, PendingPut, Place, PutOutcome, SummaryWriter};
 pub use super::wal_names::{AdoptedId, EntryId, IN_FLIGHT_MAX, SummaryId, WalId};
 use super::{Store, StoreError, wal_names as names};

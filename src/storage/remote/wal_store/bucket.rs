@@ -10,8 +10,9 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::{Backend, Session, Sizes, Status};
-use crate::remote::objects::{Objects, Request, StoreError};
-use crate::remote::small_object::{FORMAT, MARKER, SMALL_BYTES_MAX, decode_object, text};
+use crate::remote::objects::{
+    FORMAT, MARKER, Objects, Request, SMALL_BYTES_MAX, StoreError, decode_object, text,
+};
 use crate::remote::wal_names::{ROOT, WalId, number_of};
 
 const IDS: &str = "id";
