@@ -66,11 +66,10 @@ pub use read::view::{
 pub use recovery::damage::{DamageRules, Evidence};
 pub use recovery::journal::{DirectoryHistory, StoredJournal};
 pub use recovery::lost_segments::is_loss_mark;
-pub use recovery::open::{LogStartCheckpoint, OpenLog, StartMode};
+pub use recovery::open::{LogStartCheckpoint, OpenLog, RecoveryProgress, StartMode};
 pub use recovery::partition_directory::{
     create_empty_segment, is_log_of, remove_log_files, segment_bases, sync_new_log, topic_id_in,
 };
-pub use recovery::progress::RecoveryProgress;
 pub use recovery::tier_manifest::read_tier_manifest;
 pub use schedule::headers::{
     DELIVER_AFTER, DELIVER_AT, DELIVER_PARTITION, DELIVER_TOPIC, EXPIRES_AT,

@@ -23,8 +23,8 @@ use highwater_records::scan::{BatchDamage, StoredBatch};
 use highwater_types::{Offset, Timestamp};
 
 use super::key_map::{KeyHash, KeyMap, PREFETCH_KEYS};
-use super::last_records::LastRecords;
 use super::rewrite::{self, rewrite_batch, rewrite_messages};
+use super::source::LastRecords;
 use super::spill::NumberedRecords;
 use super::superseded::Superseded;
 use super::transactions::{CleanedTransactions, MarkerRetention};

@@ -1,11 +1,10 @@
 //! Log compaction, which retains only the newest record of each key (Kafka's `LogCleaner`).
 //!
 //! 1. [`assess()`] determines the dirty range of a log and whether it is due for cleaning.
-//! 2. [`Round::begin`] maps each key in that range to its newest offset (`newest`, `mapping`,
-//!    `key_map`, `superseded`). If the keys do not fit in memory, it uses a temporary file
-//!    (`spill`).
-//! 3. [`Round::next`] rewrites one group of segments (`groups`, `source`) without the superseded
-//!    records (`filter`, `transactions`, `last_records`, `rewrite`, `output`).
+//! 2. [`Round::begin`] maps each key in that range to its newest offset (`newest`, `key_map`,
+//!    `superseded`). If the keys do not fit in memory, it uses a temporary file (`spill`).
+//! 3. [`Round::next`] rewrites one group of segments (`source`) without the superseded records
+//!    (`filter`, `transactions`, `rewrite`, `output`).
 //! 4. [`Log::replace`](super::Log::replace) swaps that group into the log (`swap`).
 //! 5. The caller writes [`Round::end`] to `cleaner-offset-checkpoint`. Until then, a file names
 //!    that offset (`round_mark`).
@@ -15,10 +14,7 @@
 
 mod assess;
 mod filter;
-mod groups;
 mod key_map;
-mod last_records;
-mod mapping;
 mod newest;
 mod output;
 mod rewrite;

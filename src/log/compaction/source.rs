@@ -1,4 +1,5 @@
-//! The input of a round: the sealed segments of one view, read batch by batch.
+//! The input of a round: the sealed segments of one view, read batch by batch, and the last batch
+//! of each producer.
 //!
 //! A batch with a wrong checksum ends the round. Rewriting it would give it a valid checksum, and
 //! mapping corrupt keys would remove valid records.
@@ -9,12 +10,12 @@ use std::sync::Arc;
 
 use highwater_config::{Durability, TopicSettings};
 use highwater_env::Env;
+use highwater_records::batch::BatchHeader;
 use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_records::scan::StoredBatch;
-use highwater_types::{Offset, Timestamp};
+use highwater_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use super::CleanError;
-use super::last_records::{LastRecord, LastRecords};
 use crate::read::view::LogView;
 use crate::segment::Segment;
 use crate::segment::batch_reader::BatchReader;
@@ -169,5 +170,47 @@ impl<'s> SegmentScan<'s> {
             position: self.reader.position() - batch_bytes as u64,
             reason: reason.to_string(),
         }
+    }
+}
+
+/// The newest batch of each producer with state in the log, ordered by id. The cleaner retains it,
+/// so that recovery can rebuild producer state (Kafka's `LastRecord`).
+#[derive(Clone, Debug, Default)]
+pub(super) struct LastRecords(Vec<(ProducerId, LastRecord)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LastRecord {
+    /// The last offset of the newest data batch, which has the last sequence number.
+    Data(Offset),
+    /// Only markers of this epoch are known.
+    Marker(ProducerEpoch),
+}
+
+impl LastRecords {
+    /// Bytes of memory.
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(self.0.as_slice())
+    }
+
+    /// True if a producer's state depends on this batch.
+    pub(super) fn is_last_batch(&self, header: &BatchHeader) -> bool {
+        let at = self.0.binary_search_by_key(&header.producer_id, |(id, _)| *id);
+        header.has_producer_id()
+            && match at.ok().map(|at| &self.0[at].1) {
+                Some(LastRecord::Data(offset)) => header.last_offset() == *offset,
+                Some(LastRecord::Marker(epoch)) => {
+                    header.is_control() && header.producer_epoch == *epoch
+                }
+                None => false,
+            }
+    }
+}
+
+impl FromIterator<(ProducerId, LastRecord)> for LastRecords {
+    fn from_iter<I: IntoIterator<Item = (ProducerId, LastRecord)>>(records: I) -> Self {
+        let mut records: Vec<_> = records.into_iter().collect();
+        records.sort_unstable_by_key(|(id, _)| *id);
+        records.shrink_to_fit();
+        Self(records)
     }
 }

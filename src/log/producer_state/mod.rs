@@ -8,12 +8,11 @@
 //! - `checks`: duplicate, epoch, sequence and transaction checks.
 //! - `verification`: transaction verification (KIP-890).
 //! - `unreplicated`: completed transactions whose markers are above the high watermark.
-//! - `snapshots`, `replay`: reading and writing `.snapshot` files, and applying the batches since.
+//! - `snapshots`: reading and writing `.snapshot` files.
 //! - `table`, `memory`: compact storage, and eviction under the memory limit.
 
 pub(super) mod checks;
 pub(super) mod memory;
-pub(super) mod replay;
 pub(super) mod snapshots;
 mod table;
 pub(super) mod unreplicated;

@@ -7,10 +7,8 @@
 //! This is safe as long as no file describes batches that were lost, since new batches will reuse
 //! their offsets.
 //!
-//! Recovery on a full disk: rebuilt indexes stay in memory, so that the log can still be read.
-//!
-//! The index files are deleted, so that the next startup rebuilds them instead of trusting
-//! incomplete ones.
+//! On a full disk, rebuilt indexes stay in memory too, so that the log can still be read. Their
+//! files are deleted, so that the next startup rebuilds them instead of trusting incomplete ones.
 
 use std::io;
 use std::sync::Arc;
@@ -96,9 +94,7 @@ impl Recovery<'_> {
         let bytes = read_index_prefix(file.as_ref(), SMALL_INDEX_BYTES_MAX + 1)?;
         Ok(bytes.len() <= SMALL_INDEX_BYTES_MAX && valid_bytes(&bytes) == bytes.len())
     }
-}
 
-impl Recovery<'_> {
     /// Keeps the indexes of a fully scanned segment in memory after writing them has failed.
     pub(crate) fn keep_in_memory(
         &mut self,

@@ -6,13 +6,12 @@
 //! 4. `clean_shutdown`: after a clean shutdown, checks only the end of the last segment.
 //! 5. `from_snapshot`, `recover_segment`: after a crash, scans from the recovery point, rebuilds
 //!    indexes and truncates a torn tail. `damage` distinguishes a torn tail from corruption.
-//! 6. `rebuild_producer_state`: rebuilds producer state from a snapshot (`snapshot_files`) and
-//!    the batches after it.
+//! 6. `rebuild_producer_state`: rebuilds producer state from a snapshot and the batches after it.
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` covers the cases in which rebuilt state stays in memory.
 //! `lost_segments` tells the loss of segments from their deletion, and records that of
-//! the oldest. `index_files` finds the batches that only an index still names.
+//! the oldest. It also finds the batches that only an index still names.
 //! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;
@@ -20,17 +19,13 @@ pub(super) mod complete_swaps;
 pub(super) mod damage;
 pub(super) mod deferred_indexes;
 pub(super) mod discover;
-pub(super) mod failed_roll;
 pub(super) mod from_snapshot;
-pub(super) mod index_files;
 pub(super) mod journal;
 pub(super) mod loader;
 pub(super) mod lost_segments;
 pub(super) mod open;
 pub(super) mod partition_directory;
-pub(super) mod progress;
 pub(super) mod rebuild_checkpoints;
 pub(super) mod rebuild_producer_state;
 pub(super) mod recover_segment;
-pub(super) mod snapshot_files;
 pub(super) mod tier_manifest;

@@ -2,6 +2,7 @@
 //! the [`Log`].
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,10 +17,8 @@ use highwater_types::{LeaderEpoch, Offset, TopicId};
 use super::complete_swaps::complete_swaps;
 use super::damage::{Corruption, DamageRules, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
-use super::lost_segments;
 use super::partition_directory::{PartitionDirectory, SyncTime};
-use super::progress::{NoProgress, RecoveryProgress};
-use super::tier_manifest;
+use super::{lost_segments, tier_manifest};
 use crate::error::OpenError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::snapshots::SnapshotBatches;
@@ -370,4 +369,22 @@ fn read_leader_epoch_checkpoint(
         }
         Ok(LeaderEpochCache::default())
     })
+}
+
+pub trait RecoveryProgress: Debug {
+    /// Called before the scan: recovery is about to scan this many segments, with this many bytes
+    /// in total.
+    fn begins(&self, segments: usize, bytes: u64);
+    /// This many more bytes have been scanned.
+    fn scanned(&self, bytes: u64);
+    fn segment_done(&self);
+}
+
+#[derive(Debug)]
+struct NoProgress;
+
+impl RecoveryProgress for NoProgress {
+    fn begins(&self, _segments: usize, _bytes: u64) {}
+    fn scanned(&self, _bytes: u64) {}
+    fn segment_done(&self) {}
 }

@@ -27,8 +27,8 @@ use crate::leader_epochs::LeaderEpochCache;
 use crate::read::previous_marker::LastMarkers;
 use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
-use crate::recovery::failed_roll::overtaken_segments;
-use crate::recovery::index_files::IndexFiles;
+use crate::recovery::discover::overtaken_segments;
+use crate::recovery::lost_segments::IndexFiles;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{FileKind, file_name};
 

@@ -10,7 +10,7 @@ use highwater_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 
 use super::*;
 use crate::compaction::key_map::KeyMapLimits;
-use crate::compaction::last_records::LastRecord;
+use crate::compaction::source::LastRecord;
 use crate::loss::empty_batch;
 
 const NOW: Timestamp = Timestamp::new(2_000);

@@ -1,10 +1,11 @@
 //! Restores journaled batches to their segments after a crash, before any log is opened. Recovery
 //! then finds the logs as if every acknowledged batch had been synced in its segment
 //! (`docs/internals/decisions/25-write-ahead-journal.md`).
+//!
+//! `highwater repair` restores what is left of a damaged journal in the same way.
 
 mod new_log;
 mod plan;
-mod salvage;
 mod segment;
 mod source;
 #[cfg(test)]
@@ -17,14 +18,14 @@ use std::sync::Arc;
 
 use highwater_env::{FileSystem, is_disk_full};
 use highwater_observe::{error, warn};
+use highwater_records::batch::BatchHeader;
 use highwater_storage::journal::held::{self, HeldLogs};
 use highwater_storage::journal::{
     ExistenceMark, JournalDamage, JournalFiles, JournalReader, guard,
 };
 use highwater_storage::manifest::{Entries, Manifest};
-use highwater_storage::new_logs;
-use highwater_storage::{boot_mark, quarantine};
-use highwater_types::{TopicId, TopicPartition};
+use highwater_storage::{Checkpoint, OffsetCheckpoint, boot_mark, new_logs, quarantine};
+use highwater_types::{Offset, TopicId, TopicPartition};
 
 use self::plan::{Batches, Found, Mode, Pass, SegmentId};
 use self::segment::{Difference, Gaps};
@@ -310,4 +311,45 @@ fn compare(pass: &Pass<'_>) -> io::Result<Replayed> {
         Ok(())
     })?;
     Ok(Replayed { damage, ..total })
+}
+
+impl StoredJournal<'_> {
+    /// Writes every intact batch to its place, and saves the journal as `highwater-cut.*`. Lost
+    /// batches leave holes below the recovery point, so their logs are offline until they are
+    /// repaired. May be repeated after a crash.
+    pub fn salvage(&self) -> io::Result<()> {
+        self.for_each_source(|source, pass, is_stale| {
+            if is_stale {
+                return self.discard(source, &pass);
+            }
+            let mut ends = OffsetCheckpoint::new();
+            let mut batch = Vec::new();
+            let replayed = self.restore(source, &pass, Gaps::Leave, |segment, batches| {
+                let Some((_, last)) = batches.last() else { return Ok(()) };
+                pass.reader.read(*last, &mut batch)?;
+                let header = BatchHeader::parse(&batch).ok_or(io::ErrorKind::InvalidData)?;
+                raise(&mut ends, segment.partition.clone(), header.last_offset().plus(1));
+                Ok(())
+            })?;
+            if replayed.is_disk_full {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            self.raise_recovery_points(ends)?;
+            let is_intact = replayed.damage.is_none() && self.lost_file(source, &pass).is_none();
+            if is_intact && !replayed.waiting.is_empty() { Ok(()) } else { self.save(source) }
+        })?;
+        self.update_guard()
+    }
+
+    fn raise_recovery_points(&self, ends: OffsetCheckpoint) -> io::Result<()> {
+        let files = self.files.as_ref();
+        let mut points = Checkpoint::RecoveryPoint.read_in(files, self.directory)?;
+        ends.into_iter().for_each(|(partition, end)| raise(&mut points, partition, end));
+        Checkpoint::RecoveryPoint.write_in(files, self.directory, &points)
+    }
+}
+
+fn raise(offsets: &mut OffsetCheckpoint, partition: TopicPartition, to: Offset) {
+    let offset = offsets.entry(partition).or_insert(to);
+    *offset = to.max(*offset);
 }
