@@ -57,8 +57,7 @@ pub use partitioner::{librdkafka_partition_of, partition_of};
 pub use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::batches::{BatchQuery, BatchRead, BatchSpan};
-pub use read::entries::{LogEntry, LogEntryKind, Scanned};
-pub use read::records::{StoredRecord, visit_batch};
+pub use read::records::{LogEntry, LogEntryKind, Scanned, StoredRecord, visit_batch};
 pub use read::verified::ReadAhead;
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
@@ -85,10 +84,9 @@ pub use segment::remote::RemoteFolder;
 pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;
 pub use truncation::Truncation;
-pub use validation::verification_guard::VerificationGuard;
 pub use validation::{
-    Admission, BatchRejection, BatchRules, Origin, ValidatedBatch, begins_transactional,
-    validate_batch, validate_batch_inline, validate_framing,
+    Admission, BatchRejection, BatchRules, Origin, ValidatedBatch, VerificationGuard,
+    begins_transactional, validate_batch, validate_batch_inline, validate_framing,
 };
 pub use write::append::Appended;
 pub use write::follower::{FOLLOWED_EPOCH_MAX, FOLLOWED_OFFSET_MAX, InvalidBatch, VerifiedBatches};

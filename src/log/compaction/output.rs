@@ -13,9 +13,9 @@ use highwater_types::{Offset, Timestamp};
 use super::CleanError;
 use super::source::CleaningSource;
 use crate::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
-use crate::segment::header_scan::LocatedBatch;
 use crate::segment::index::{EntryCounts, SegmentIndex};
-use crate::segment::txn_index::writer::create_empty_txn_index;
+use crate::segment::scan::LocatedBatch;
+use crate::segment::txn_index::create_empty_txn_index;
 use crate::segment::{FileKind, Segment, SegmentFiles, Suffix};
 
 /// If producers wait for fsync, output is written back in chunks of this size, one at a time. Their

@@ -18,7 +18,7 @@ use highwater_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use super::CleanError;
 use crate::read::view::LogView;
 use crate::segment::Segment;
-use crate::segment::batch_reader::BatchReader;
+use crate::segment::scan::BatchReader;
 use crate::write::log::Log;
 
 /// If producers wait for fsync, the cleaner reads at most this much at a time, without read-ahead.

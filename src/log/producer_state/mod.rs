@@ -35,7 +35,7 @@ use smallvec::SmallVec;
 pub use self::memory::ProducerMemory;
 use self::table::{Entry, ProducerTable, Seconds};
 use self::verification::{StaleEpoch, Verifications};
-use super::validation::verification_guard::VerificationGuard;
+use crate::validation::VerificationGuard;
 
 /// The number of batches per producer for which a retry is recognized as a duplicate.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;

@@ -12,7 +12,7 @@ use highwater_records::format::producer_snapshot::{
 use highwater_types::{Offset, ProducerId, Timestamp};
 
 use super::{ProducerState, ProducerStateEntry, RECENT_BATCHES_MAX, RecentBatch};
-use crate::segment::txn_index::open_transactions::OpenTransactions;
+use crate::segment::txn_index::OpenTransactions;
 
 /// Bytes of entries that are read or written at a time.
 const CHUNK_BYTES: usize = 1024 * ENTRY_LEN;

@@ -15,7 +15,7 @@ use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
 };
 
-use crate::validation::verification_guard::VerificationGuard;
+use crate::validation::VerificationGuard;
 
 /// Verification is pointless, because the partition has seen a newer epoch of the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

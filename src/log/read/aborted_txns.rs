@@ -12,11 +12,9 @@ use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_types::Offset;
 
 use super::view::{AbortedTransaction, LogView};
-use crate::segment::access::Access;
 use crate::segment::findings::is_damage;
-use crate::segment::txn_index::reader::{EntryReader, load_if_remote};
-use crate::segment::txn_index::state::Trust;
-use crate::segment::{FileKind, Segment};
+use crate::segment::txn_index::{EntryReader, Trust, load_if_remote};
+use crate::segment::{Access, FileKind, Segment};
 
 impl LogView {
     /// Returns the aborted transactions that overlap `from..to`, in marker order. Blocks only if a

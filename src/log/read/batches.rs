@@ -8,8 +8,8 @@ use highwater_types::{Offset, ProducerId};
 
 use super::view::{Isolation, LogView, ReadError, ReadLimit};
 use crate::loss::covers_loss;
-use crate::segment::access::Access;
-use crate::segment::header_scan::{HeaderScan, LocatedBatch};
+use crate::segment::Access;
+use crate::segment::scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};
 
 #[derive(Clone, Copy, Debug)]

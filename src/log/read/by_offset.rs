@@ -1,6 +1,8 @@
-//! Reads by offset, from the tail cache or through the offset index and the segment files.
+//! Reads by offset, from the tail cache or through the offset index and the segment files. A
+//! segment that is only in the object store is read from the files of its cached blocks.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_env::{Cached, File};
@@ -10,10 +12,10 @@ use smallvec::{SmallVec, smallvec};
 
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::loss::covers_loss;
-use crate::segment::FileKind;
-use crate::segment::access::Access;
 use crate::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
-use crate::segment::header_scan::{HeaderScan, LocatedBatch};
+use crate::segment::remote::RemoteFiles;
+use crate::segment::scan::{HeaderScan, LocatedBatch};
+use crate::segment::{Access, FileKind};
 use crate::slice::{Part, Slice};
 
 /// The step in which a range is prefetched into the page cache.
@@ -263,7 +265,7 @@ fn limit_range(first: &LocatedBatch, end: u64, limit: &ReadLimit) -> (u64, u64) 
 
 /// Prefetches a range into the page cache, so that sending it does not block. Cached pages come in
 /// runs, so one probe per step suffices, and only missing steps are read.
-pub(super) fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
+fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
     // The header at `start` has just been read. If the probe misses it, the system does not
     // support probes, and every step would be read twice.
     if file.read_resident_at(&mut [0], start)?.is_none() {
@@ -280,4 +282,36 @@ pub(super) fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result
         position += len as u64;
     }
     Ok(())
+}
+
+impl LogView {
+    /// Returns a range of the `.log` of segment `number`, and reads ahead. Blocks.
+    fn read_remote(
+        &self,
+        number: usize,
+        remote: &RemoteFiles,
+        range: Range<u64>,
+    ) -> io::Result<Slice> {
+        let object = remote.object()?;
+        let opened = object.open_range(range.clone());
+        let mut blocks = object.read_ahead(range.end, object.read_ahead_blocks(range.start));
+        let mut later = self.segments.sealed[number + 1..].iter();
+        while blocks > 0
+            && let Some(segment) = later.next()
+            && let Some(next) = segment.files.remote()
+        {
+            let next = next.object()?;
+            // Every read begins with the offset index, which follows the batches.
+            next.read_ahead(segment.sealed_len, 1);
+            blocks = next.read_ahead(0, blocks).min(blocks - 1);
+        }
+        let mut slice = Slice::default();
+        for (file, Range { start, end }) in opened? {
+            prefetch(&file, start, end)?;
+            let len = (end - start) as usize;
+            slice.parts.push(Part::File { file, position: start, len });
+            slice.len += len;
+        }
+        Ok(slice)
+    }
 }

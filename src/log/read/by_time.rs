@@ -10,9 +10,8 @@ use highwater_records::stored_records::first_record;
 use highwater_types::{Offset, Timestamp};
 
 use super::view::{LogView, OffsetAtTime, TimeQuery};
-use crate::segment::access::Access;
-use crate::segment::header_scan::LocatedBatch;
-use crate::segment::{LargestTimestamp, Segment};
+use crate::segment::scan::LocatedBatch;
+use crate::segment::{Access, LargestTimestamp, Segment};
 
 impl LogView {
     /// Finds the record for `query`; a result at or beyond `end` is discarded. Blocks.

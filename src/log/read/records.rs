@@ -1,4 +1,5 @@
-//! Reads the records in a range of offsets, for the broker to copy them.
+//! Reads a log record by record: a range of offsets, for the broker to copy them, or the whole log
+//! with its transaction markers, from which coordinators load their state.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -8,15 +9,17 @@ use highwater_config::Codec;
 use highwater_env::{ByteBudget, GrowError};
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::legacy::LegacyMessages;
+use highwater_records::marker::read_marker;
 use highwater_records::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use highwater_records::record::Headers;
 use highwater_records::scan::StoredBatch;
-use highwater_types::{Offset, Timestamp};
+use highwater_types::{Offset, ProducerId, Timestamp, TransactionResult};
 
 use super::view::LogView;
 use crate::error::invalid_data;
-use crate::segment::access::Access;
-use crate::segment::header_scan::HeaderScan;
+use crate::loss::covers_loss;
+use crate::segment::scan::{BatchReader, HeaderScan};
+use crate::segment::{Access, FileKind};
 
 /// A data record of a batch of any magic.
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +112,7 @@ pub fn visit_batch(
 }
 
 /// As [`visit_batch`]. Without a budget, decompression is not accounted.
-pub(super) fn visit_records(
+fn visit_records(
     batch: &StoredBatch<'_>,
     range: &Range<Offset>,
     budget: Option<&Arc<ByteBudget>>,
@@ -164,4 +167,108 @@ fn read_error(error: ReadRecordError) -> io::Error {
         }
         _ => invalid_data(error),
     }
+}
+
+/// A record or transaction marker with its offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEntry<'a> {
+    pub offset: Offset,
+    pub kind: LogEntryKind<'a>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogEntryKind<'a> {
+    /// A data record; a key or value of `None` is null.
+    Record {
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        /// The producer id, if the record is transactional.
+        transaction: Option<ProducerId>,
+    },
+    Commit(ProducerId),
+    Abort(ProducerId),
+}
+
+/// What a scan of a log finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scanned<'a> {
+    Entry(LogEntry<'a>),
+    /// A repair has given up records here.
+    Loss,
+}
+
+impl LogView {
+    /// Calls `each` for every entry from the log start offset to the log end offset, including
+    /// those above the high watermark. Blocks. Corruption is an error of kind `InvalidData`.
+    pub fn read_entries(&self, each: &mut dyn FnMut(LogEntry<'_>)) -> io::Result<()> {
+        self.scan_entries(&mut |scanned| match scanned {
+            Scanned::Entry(entry) => each(entry),
+            Scanned::Loss => {}
+        })
+    }
+
+    /// As [`Self::read_entries`], with the losses between them.
+    pub fn scan_entries(&self, each: &mut dyn FnMut(Scanned<'_>)) -> io::Result<()> {
+        for (number, segment) in self.segments.iter_from(self.log_start) {
+            let len = self.segment_len(number);
+            if len == 0 {
+                // An empty segment may not have a file yet.
+                continue;
+            }
+            let file = segment.files.open(FileKind::Log)?;
+            let mut batches = BatchReader::new(file, 0, len);
+            let mut remaining = segment.base_offset..self.segment_end_offset(number);
+            while let Some((position, batch)) = batches.next()? {
+                let first = batch.header().map_or(batch.last_offset(), |header| header.base_offset);
+                if first < remaining.start || !remaining.contains(&batch.last_offset()) {
+                    return Err(corrupt_batch(segment.base_offset, position));
+                }
+                remaining.start = batch.last_offset().plus(1);
+                if batch.last_offset() >= self.log_start {
+                    read_batch(&batch, self.log_start, &mut |entry| each(Scanned::Entry(entry)))?;
+                    if batch.header().is_some_and(|header| covers_loss(&header)) {
+                        each(Scanned::Loss);
+                    }
+                }
+            }
+            if batches.position() < len && !remaining.is_empty() {
+                return Err(corrupt_batch(segment.base_offset, batches.position()));
+            }
+            if number < self.segments.sealed.len() {
+                segment.files.close();
+            }
+        }
+        Ok(())
+    }
+}
+
+fn read_batch(
+    batch: &StoredBatch<'_>,
+    from: Offset,
+    each: &mut dyn FnMut(LogEntry<'_>),
+) -> io::Result<()> {
+    let header = batch.header();
+    let transactional = header.filter(|header| header.is_transactional());
+    let transaction = transactional.map(|header| header.producer_id);
+    // This also verifies a control batch, which has no record to visit.
+    let _ = visit_records(batch, &(from..Offset::new(i64::MAX)), None, &mut |record| {
+        let kind = LogEntryKind::Record { key: record.key, value: record.value, transaction };
+        each(LogEntry { offset: record.offset, kind });
+        ControlFlow::Continue(())
+    })?;
+    if let Some(header) = header
+        && header.is_control()
+        && let Some(marker) = read_marker(&header, batch.bytes())
+    {
+        let kind = match marker.outcome {
+            TransactionResult::Commit => LogEntryKind::Commit(header.producer_id),
+            TransactionResult::Abort => LogEntryKind::Abort(header.producer_id),
+        };
+        each(LogEntry { offset: header.base_offset, kind });
+    }
+    Ok(())
+}
+
+fn corrupt_batch(base: Offset, position: u64) -> io::Error {
+    invalid_data(format!("segment {base} has a corrupt batch at or before position {position}"))
 }

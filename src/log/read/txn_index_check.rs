@@ -14,12 +14,9 @@ use highwater_records::format::aborted_index::AbortedEntry;
 use highwater_types::{Offset, ProducerId, TransactionResult};
 
 use super::view::LogView;
-use crate::segment::Segment;
-use crate::segment::access::Access;
 use crate::segment::findings::is_damage;
-use crate::segment::txn_index::open_transactions::OpenTransactions;
-use crate::segment::txn_index::reader::EntryReader;
-use crate::segment::txn_index::state::{Trust, Verified};
+use crate::segment::txn_index::{EntryReader, OpenTransactions, Trust, Verified};
+use crate::segment::{Access, Segment};
 
 enum Comparison {
     /// The index is correct, and these transactions are open at the end of the segment.

@@ -16,13 +16,9 @@ use highwater_types::{Offset, TransactionResult};
 
 use super::view::LogView;
 use crate::producer_state::snapshots;
-use crate::segment::FileKind;
-use crate::segment::access::Access;
-use crate::segment::header_scan::HeaderScan;
-use crate::segment::txn_index::blocks::Blocks;
-use crate::segment::txn_index::open_transactions::OpenTransactions;
-use crate::segment::txn_index::reader::RebuiltTxnIndex;
-use crate::segment::txn_index::state::Trust;
+use crate::segment::scan::HeaderScan;
+use crate::segment::txn_index::{Blocks, OpenTransactions, RebuiltTxnIndex, Trust};
+use crate::segment::{Access, FileKind};
 
 impl LogView {
     /// True if any batch in `from..to` is transactional. Intended for a range that a read has just

@@ -6,6 +6,8 @@
 //!
 //! A verified range ends only where the base offset of the next batch is confirmed, or with a
 //! sealed segment. A scan that continues there can therefore trust that offset.
+//!
+//! `highwater check` also has all indexes verified, with [`LogView::verify_indexes`].
 
 use std::io;
 use std::ops::Range;
@@ -16,9 +18,9 @@ use highwater_env::{Cached, File};
 use highwater_types::Offset;
 
 use super::view::LogView;
-use crate::segment::access::Access;
+use crate::segment::Access;
 use crate::segment::checked_scan::{CheckedScan, CorruptBatch};
-use crate::segment::header_scan::{HeaderScan, LocatedBatch};
+use crate::segment::scan::{HeaderScan, LocatedBatch};
 use crate::slice::{Part, Slice};
 
 /// The most bytes that are verified on a thread that must not block.
@@ -210,5 +212,21 @@ impl LogView {
             }
         }
         Ok(false)
+    }
+
+    /// Compares all local indexes with the batches, and describes each file that is damaged or
+    /// was rebuilt when the log was opened. Reads every batch header; blocks.
+    pub fn verify_indexes(&self) -> io::Result<Vec<String>> {
+        let mut findings = Vec::new();
+        for (number, segment) in self.segments.iter_local() {
+            if self.segment_len(number) > 0 {
+                segment.verify_indexes(self.segment_len(number))?;
+                self.verify_transaction_index(number)?;
+                segment.files.close();
+            }
+            let found = segment.files.findings().into_iter();
+            findings.extend(found.map(|(file, problem)| format!("{file}: {problem}")));
+        }
+        Ok(findings)
     }
 }

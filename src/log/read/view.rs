@@ -141,6 +141,29 @@ impl LogView {
         self.segments.sealed_bytes + self.active_len
     }
 
+    /// The end offset of the uploaded segments, which is 0 if there is none. `None` for a log
+    /// without a tier manifest.
+    pub fn tiered_end(&self) -> Option<Offset> {
+        (self.tiered_end >= Offset::ZERO).then_some(self.tiered_end)
+    }
+
+    /// The first offset that is on the local disk.
+    pub fn local_start(&self) -> Offset {
+        self.segments.first_local().base_offset.max(self.log_start)
+    }
+
+    /// The size of the segments that are only in the object store.
+    pub fn remote_bytes(&self) -> u64 {
+        self.segments.remote_bytes
+    }
+
+    /// The size of the sealed segments of a tiered log that are not in the object store.
+    pub fn untiered_bytes(&self) -> u64 {
+        let Some(end) = self.tiered_end() else { return 0 };
+        let untiered = self.segments.local().iter().filter(|segment| segment.base_offset >= end);
+        untiered.map(|segment| segment.sealed_len).sum()
+    }
+
     pub(crate) fn segment_len(&self, number: usize) -> u64 {
         self.segments.sealed.get(number).map_or(self.active_len, |segment| segment.sealed_len)
     }

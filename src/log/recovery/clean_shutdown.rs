@@ -12,9 +12,8 @@ use highwater_records::format::time_index::TimeEntry;
 use highwater_types::{Offset, Timestamp};
 
 use super::discover::DiscoveredSegment;
-use crate::segment::access::Access;
 use crate::segment::index::{read_offset_entry, read_time_entry};
-use crate::segment::{FileKind, LargestTimestamp, Segment};
+use crate::segment::{Access, FileKind, LargestTimestamp, Segment};
 
 /// The end of a cleanly closed segment.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use highwater_env::{FileSystem, OpenMode};
 use highwater_types::Offset;
 
-use crate::segment::header_scan::HeaderScan;
+use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, Suffix, base_offset_of, file_name};
 
 const CLEANED_SUFFIX: &str = Suffix::Cleaned.as_str();

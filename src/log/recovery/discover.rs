@@ -12,9 +12,9 @@ use highwater_records::format::offset_index::ENTRY_LEN;
 use highwater_records::format::{offset_index, time_index};
 use highwater_types::Offset;
 
-use crate::segment::batch_reader::BatchReader;
 use crate::segment::findings::is_damage;
 use crate::segment::index::{EntryCounts, SegmentIndex};
+use crate::segment::scan::BatchReader;
 use crate::segment::{FileKind, Segment, SegmentFiles, base_offset_of, file_name, txn_index};
 
 /// A segment as found on disk, before recovery.
@@ -100,7 +100,7 @@ fn discover_segment(
     let segment = Segment::new(base_offset, Arc::new(segment_files), index, len);
     let has_transaction_index = names.contains(&file_name(base_offset, FileKind::TransactionIndex));
     if has_transaction_index {
-        match txn_index::reader::read(&segment) {
+        match txn_index::read(&segment) {
             Ok(aborted) => segment.set_aborted(&aborted),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => must_be_rebuilt = true,
             Err(error) => return Err(error),
@@ -137,7 +137,7 @@ impl DiscoveredSegment {
             }
         }
         if self.has_transaction_index
-            && let Err(error) = txn_index::reader::read(&self.segment)
+            && let Err(error) = txn_index::read(&self.segment)
         {
             files.report_index(FileKind::TransactionIndex, &error.to_string());
         }

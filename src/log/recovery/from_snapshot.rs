@@ -18,8 +18,8 @@ use super::loader::{RebuiltSegment, Recovery};
 use super::open::StartMode;
 use super::recover_segment::bypass_cache;
 use crate::segment::active::{ActiveSegment, ActiveState};
-use crate::segment::header_scan::HeaderScan;
 use crate::segment::index::{EntryCounts, read_index_prefix};
+use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, LargestTimestamp, Segment, txn_index};
 use crate::write::interim_snapshot::snapshot_interval_bytes;
 
@@ -56,11 +56,8 @@ impl Recovery<'_> {
             return Ok(None);
         }
         let Some(active) = self.index_up_to(found, log_end_offset)? else { return Ok(None) };
-        let mut aborted = if found.has_transaction_index {
-            txn_index::reader::read(&found.segment)?
-        } else {
-            Vec::new()
-        };
+        let mut aborted =
+            if found.has_transaction_index { txn_index::read(&found.segment)? } else { Vec::new() };
         aborted.retain(|entry| entry.last_offset < log_end_offset);
         Ok(Some(RebuiltSegment { active, log_end_offset, producer_state, aborted }))
     }

@@ -30,10 +30,10 @@ use crate::segment::{Segment, SegmentFiles, SegmentList};
 use crate::tail::TailWriter;
 use crate::tail::pool::TailPool;
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
-use crate::write::append_times::AppendBound;
 use crate::write::directory_sync::Unsynced;
 use crate::write::log::Log;
 use crate::write::remote::RemotePart;
+use crate::write::retention::AppendBound;
 use crate::{divergence_mark, round_mark};
 
 /// How the previous run ended.

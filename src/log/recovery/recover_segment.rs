@@ -18,7 +18,7 @@ use super::damage::Corruption;
 use super::loader::{RebuiltSegment, Recovery, SyncFailed};
 use super::open::StartMode;
 use crate::segment::active::IncomingBatch;
-use crate::segment::batch_reader::BatchReader;
+use crate::segment::scan::BatchReader;
 use crate::segment::{FileKind, Segment};
 use crate::write::directory_sync::sync_or_drop_cache;
 

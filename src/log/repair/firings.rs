@@ -5,7 +5,7 @@
 //! that covers that time, so a point-in-time restore never keeps it without its copies. A restore
 //! can keep copies without their outcome, so the lost intent of a remaining outcome is written too.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::ops::Range;
 
@@ -13,9 +13,8 @@ use highwater_env::FileSystem;
 use highwater_records::batch::BatchHeader;
 use highwater_records::record::Record;
 use highwater_records::scan::StoredBatch;
-use highwater_types::{Offset, Timestamp, TopicPartition};
+use highwater_types::{Offset, ProducerId, Timestamp, TopicPartition};
 
-use super::mentions::Mentions;
 use super::{Finding, Survey};
 use crate::schedule::firing_log::{
     Control, Event, Intent, ROUND_RECORDS_MAX, Target, may_be_fired, settle_intent,
@@ -304,4 +303,92 @@ impl LostFirings {
 fn last_free_offsets(finding: &Finding, count: usize) -> Vec<Offset> {
     let lost = (finding.offsets.start.get()..finding.offsets.end.get()).map(Offset::new);
     lost.rev().filter(|offset| finding.is_free(*offset)).take(count).collect()
+}
+
+/// Where a schedule partition fires, expires, cancels or replaces the records of transactions.
+///
+/// None of that affects a record whose commit marker comes later. A repair must therefore not leave
+/// such a record to the next marker of its producer. It adds no marker otherwise, because the
+/// transaction may span the loss, and a point-in-time restore could then keep a part of it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Mentions {
+    records: BTreeMap<Offset, Watched>,
+    /// The newest watched record of each producer, by id.
+    ids: HashMap<Vec<u8>, BTreeMap<ProducerId, Offset>>,
+    /// The records that each open transaction removes at its marker.
+    removals: HashMap<ProducerId, Vec<Offset>>,
+}
+
+#[derive(Clone, Debug)]
+struct Watched {
+    producer: ProducerId,
+    mentions: Vec<Offset>,
+}
+
+impl Mentions {
+    /// Records the later mentions of a scheduled record, if it is in a transaction.
+    fn watch(&mut self, header: &BatchHeader, offset: Offset, id: Option<&[u8]>) {
+        if !header.is_transactional() {
+            return;
+        }
+        let producer = header.producer_id;
+        self.records.insert(offset, Watched { producer, mentions: Vec::new() });
+        if let Some(id) = id {
+            self.ids.entry(id.to_vec()).or_default().insert(producer, offset);
+        }
+    }
+
+    fn add_event(&mut self, offset: Offset, event: &Event) {
+        match event {
+            Event::Intent(Intent { offsets, .. }) | Event::Expired(offsets) => {
+                self.add(offsets.iter().copied(), offset)
+            }
+            Event::Outcome { fired, .. } => self.add(fired.iter().map(|copy| copy.0), offset),
+        }
+    }
+
+    /// Adds the records of other producers that `instruction` cancels or replaces.
+    fn add_removal(&mut self, header: &BatchHeader, offset: Offset, instruction: Instruction<'_>) {
+        let with_id = |id: Option<&[u8]>| {
+            let by_producer = id.and_then(|id| self.ids.get(id));
+            by_producer.into_iter().flat_map(BTreeMap::values).copied().collect()
+        };
+        let mut removed: Vec<Offset> = match instruction {
+            Instruction::Deliver(deliver) => with_id(deliver.id),
+            Instruction::CancelId(id) => with_id(Some(id)),
+            Instruction::CancelOffset(record) => vec![record],
+        };
+        removed.retain(|record| {
+            self.records.get(record).is_some_and(|record| record.producer != header.producer_id)
+        });
+        if header.is_transactional() {
+            self.removals.entry(header.producer_id).or_default().extend(&removed);
+        }
+        self.add(removed, offset);
+    }
+
+    fn add_marker(&mut self, header: &BatchHeader) {
+        let removed = self.removals.remove(&header.producer_id);
+        self.add(removed.unwrap_or_default(), header.base_offset);
+    }
+
+    /// Whether one of the producer's `records` is mentioned at one of `offsets`.
+    pub(super) fn has_any(
+        &self,
+        producer: ProducerId,
+        records: Range<Offset>,
+        offsets: Range<Offset>,
+    ) -> bool {
+        let watched = self.records.range(records).map(|(_, record)| record);
+        let own = watched.filter(|record| record.producer == producer);
+        own.flat_map(|record| &record.mentions).any(|mention| offsets.contains(mention))
+    }
+
+    fn add(&mut self, records: impl IntoIterator<Item = Offset>, mention: Offset) {
+        for record in records {
+            if let Some(record) = self.records.get_mut(&record) {
+                record.mentions.push(mention);
+            }
+        }
+    }
 }

@@ -5,30 +5,32 @@
 //! stays contiguous, consumers skip the offsets, and no offset is assigned twice.
 
 mod firings;
-mod kept;
-mod mentions;
 mod rewrite;
 mod survey;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fmt, io};
 
-use highwater_env::FileSystem;
-use highwater_records::batch::BatchHeader;
+use highwater_env::{FileSystem, OpenMode};
+use highwater_records::batch::{BatchHeader, HEADER_LEN};
+use highwater_records::scan::StoredBatch;
 use highwater_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
     TransactionMarker, TransactionResult,
 };
 
-use super::recovery::damage::DamageRules;
-use super::segment::{FileKind, file_name};
-pub use firings::LostFirings;
-use mentions::Mentions;
-pub(crate) use rewrite::Placeholders;
-pub(crate) use survey::marker;
-pub use survey::survey;
+pub use self::firings::LostFirings;
+use self::firings::Mentions;
+pub(crate) use self::rewrite::Placeholders;
+pub(crate) use self::survey::marker;
+pub use self::survey::survey;
+use crate::loss::encode;
+use crate::recovery::damage::DamageRules;
+use crate::segment::scan::BatchReader;
+use crate::segment::{FileKind, file_name};
 
 /// The offsets that one segment can cover.
 pub(crate) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
@@ -318,5 +320,41 @@ impl Survey {
 
     fn path(&self, base: Offset, kind: FileKind) -> PathBuf {
         self.directory.join(file_name(base, kind))
+    }
+
+    /// Visits the batches that a repair keeps in order, without executing it. Leaves out messages
+    /// with magic 0 or 1. Blocks.
+    pub(super) fn for_each_kept_batch(
+        &self,
+        files: &dyn FileSystem,
+        mut visit: impl FnMut(&BatchHeader, &StoredBatch<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        // A torn tail is no finding.
+        let mut visit = |batch: &StoredBatch<'_>| match batch.header() {
+            Some(header) if header.base_offset < self.end && batch.verify().is_ok() => {
+                visit(&header, batch)
+            }
+            _ => Ok(()),
+        };
+        for (base, len) in self.segments.iter().filter(|(base, _)| !self.discarded.contains(base)) {
+            let file = files.open(&self.path(*base, FileKind::Log), OpenMode::ReadOnly)?;
+            let mut position = 0;
+            for finding in self.findings_in(*base).map(Some).chain([None]) {
+                let end = finding.map_or(*len, |finding| finding.bytes.start);
+                let mut reader = BatchReader::new(Arc::clone(&file), position, end);
+                while let Some((_, batch)) = reader.next()? {
+                    visit(&batch)?;
+                }
+                let Some(finding) = finding else { break };
+                position = finding.bytes.end;
+                if let Kind::Header(header) = finding.kind {
+                    let mut bytes = vec![0; (position - end) as usize];
+                    file.read_at(&mut bytes, end)?;
+                    bytes[..HEADER_LEN].copy_from_slice(&encode(&header));
+                    StoredBatch::first(&bytes).iter().try_for_each(&mut visit)?;
+                }
+            }
+        }
+        Ok(())
     }
 }

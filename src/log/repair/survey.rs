@@ -29,7 +29,7 @@ use crate::recovery::complete_swaps::complete_swaps;
 use crate::recovery::damage::{DamageRules, base_offsets_of};
 use crate::recovery::discover::overtaken_segments;
 use crate::recovery::lost_segments::IndexFiles;
-use crate::segment::batch_reader::BatchReader;
+use crate::segment::scan::BatchReader;
 use crate::segment::{FileKind, file_name};
 
 /// A leader epoch that exceeds the previous batch's by more than this is treated as corrupt.

@@ -13,11 +13,10 @@ use highwater_types::{Offset, Timestamp, TopicId};
 use super::checkpoint::{CHECKPOINT_FILE, Checkpoint, ReplayState, SavedClock};
 use super::firing_log::Intent;
 use super::reading::header_at;
+use super::replay::UndecidedBatches;
 use super::run::{FILE_PREFIX, RUN_SUFFIX, Run, damage};
 use super::table::{Flush, Kind, Table};
-use super::timer::{Timer, TimerKey};
-use super::undecided::UndecidedBatches;
-use super::wheel::Wheel;
+use super::timer::{Timer, TimerKey, Wheel};
 use crate::read::view::LogView;
 
 #[derive(Debug)]

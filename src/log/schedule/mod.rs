@@ -5,10 +5,10 @@
 //! firing log in control batches. Everything else is derived from it by `replay`.
 //!
 //! - `headers`, `firing_log`: the two kinds of content. `reading` reads them from a log.
-//! - `replay`: applies the log to the index. `undecided` locates open transactions for it.
+//! - `replay`: applies the log to the index.
 //! - `removals`: what a new batch would replace or cancel.
 //! - `index`: the pending offsets (`offset_set`), sorted by due time and by id (`table`, `run`),
-//!   with the near future in a timer wheel (`wheel`).
+//!   with the near future in a timer wheel (`timer`).
 //! - `checkpoint`: the stored index.
 //! - `history`: what has become of each record, for a consumer of the log.
 
@@ -26,8 +26,6 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod timer;
-mod undecided;
-mod wheel;
 
 pub use self::checkpoint::{CHECKPOINT_FILE, SavedClock, run_files_of};
 pub use self::index::{CheckpointWork, ScheduleIndex, WrittenRuns};

@@ -21,8 +21,7 @@ use super::headers::Instruction;
 use super::is_index_damage;
 use super::offset_set::OffsetSet;
 use super::run::{Entry, Run, file_name};
-use super::timer::{Timer, TimerKey};
-use super::wheel::Wheel;
+use super::timer::{Timer, TimerKey, Wheel};
 
 const INTENT: &str = "\
     000000000707070707070707070707070707070700066f7264657273000000020000000000000028000000020000\

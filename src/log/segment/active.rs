@@ -11,9 +11,9 @@ use highwater_records::format::offset_index::{self, OffsetEntry};
 use highwater_records::format::time_index::{self, TimeEntry};
 use highwater_types::{Offset, Timestamp};
 
-use super::header_scan::{HeaderScan, LocatedBatch};
 use super::index::{EntryCounts, SegmentIndex};
-use super::txn_index::writer::TxnIndexWriter;
+use super::scan::{HeaderScan, LocatedBatch};
+use super::txn_index::TxnIndexWriter;
 use super::{FileKind, LargestTimestamp, Segment};
 
 /// The first preallocation, made once a segment has grown to this size.

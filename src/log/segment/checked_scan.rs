@@ -13,8 +13,8 @@ use std::sync::Arc;
 use highwater_types::Offset;
 use parking_lot::Mutex;
 
-use super::access::Access;
-use super::header_scan::{HeaderScan, LocatedBatch};
+use super::Access;
+use super::scan::{HeaderScan, LocatedBatch};
 use crate::leader_epochs::LeaderEpochCache;
 
 /// The largest batch whose checksum is computed on a thread that must not block.

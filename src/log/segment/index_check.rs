@@ -16,14 +16,13 @@ use highwater_records::format::time_index::TimeEntry;
 use highwater_types::{Offset, Timestamp};
 use parking_lot::Mutex;
 
-use super::access::Access;
 use super::checked_scan::CheckedRanges;
 use super::findings::is_damage;
-use super::header_scan::HeaderScan;
 use super::index::read_time_entry;
 use super::index_file::IndexFile;
 use super::index_rebuild::ScannedIndex;
-use super::{FileKind, LargestTimestamp, Segment, advance_to};
+use super::scan::HeaderScan;
+use super::{Access, FileKind, LargestTimestamp, Segment, advance_to};
 
 /// Maximum entries of each kind in the index that replaces corrupt files: 32 KiB of memory.
 const COARSE_ENTRIES_MAX: u64 = 1024;

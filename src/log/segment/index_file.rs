@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use highwater_env::{File, MappedFile};
 
-use super::access::Access;
-use super::files::FileKind;
+use super::files::{Access, FileKind};
 
 #[cfg(test)]
 mod tests;

@@ -9,9 +9,8 @@ use highwater_records::format::offset_index::{OffsetEntry, OffsetIndex};
 use highwater_records::format::time_index::{TimeEntry, TimeIndex};
 use highwater_types::{Offset, Timestamp};
 
-use super::access::Access;
 use super::checked_scan::{CheckedScan, Gaps};
-use super::{FileKind, LargestTimestamp, Segment};
+use super::{Access, FileKind, LargestTimestamp, Segment};
 
 /// Both indexes of a segment, built from its batch headers.
 #[derive(Debug)]

@@ -3,25 +3,22 @@
 //! - `files`: file names, open descriptors and renames. `findings`: reports of corrupt files.
 //! - `remote`: the files of a segment in the object store.
 //! - `active`: the appender's state for the active segment.
-//! - `index`, `index_file`, `append_only_vec`: the offset and time indexes, on disk and in memory.
+//! - `index`, `index_file`: the offset and time indexes, on disk and in memory.
 //! - `index_check`, `index_rebuild`: lazy verification and rebuild of those indexes.
 //! - `txn_index`: the transaction index.
-//! - `header_scan`, `checked_scan`, `batch_reader`, `access`: scans of the `.log` file.
+//! - `scan`, `checked_scan`: scans of the `.log` file.
 
-pub(super) mod access;
 pub(super) mod active;
-pub(super) mod append_only_vec;
-pub(super) mod batch_reader;
 pub(super) mod checked_scan;
 mod files;
 pub(super) mod findings;
-pub(super) mod header_scan;
 pub(super) mod index;
 pub(super) mod index_check;
 mod index_file;
 pub(super) mod index_rebuild;
 pub(super) mod remote;
-pub(crate) mod txn_index;
+pub(super) mod scan;
+pub(super) mod txn_index;
 
 use std::io;
 use std::ops::{Index, Range};
@@ -34,14 +31,13 @@ use highwater_records::format::time_index::TimeEntry;
 use highwater_records::format::{offset_index, time_index};
 use highwater_types::{Offset, Timestamp};
 
-use self::access::Access;
 use self::checked_scan::CheckedRanges;
-pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_offset_of, file_name};
-use self::header_scan::{HeaderScan, LocatedBatch};
+pub(super) use self::files::{Access, FileKind, SegmentFiles, Suffix, base_offset_of, file_name};
 use self::index::{EntryCounts, SegmentIndex};
 use self::index_check::{IndexChecks, Preexisting};
 use self::index_file::IndexFile;
-use self::txn_index::state::TxnIndex;
+use self::scan::{HeaderScan, LocatedBatch};
+use self::txn_index::TxnIndex;
 
 /// A segment as readers see it. Immutable, except that the appender adds to the active segment's
 /// index.

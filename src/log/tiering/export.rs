@@ -14,7 +14,7 @@ use highwater_types::{Offset, Timestamp};
 use crate::error::invalid_data;
 use crate::producer_state::snapshots::SnapshotBatches;
 use crate::read::view::LogView;
-use crate::segment::batch_reader::BatchReader;
+use crate::segment::scan::BatchReader;
 use crate::write::directory_sync::Unsynced;
 use crate::write::log::{Log, SyncWork};
 

@@ -5,14 +5,11 @@
 //! because readers that replay the batches would otherwise give such a transaction the outcome of
 //! its producer's next one.
 
-mod contents;
 mod defect;
 mod holes;
-mod later;
 mod manifest;
-mod outdated_copy;
-mod producers;
 mod replacement;
+mod replay;
 mod runs;
 
 use std::collections::{BTreeSet, HashMap};
@@ -26,14 +23,13 @@ use highwater_storage::remote::Store;
 use highwater_storage::remote::wal::LogState;
 use highwater_types::{Offset, ProducerId, Timestamp};
 
-pub use self::contents::LogContents;
 pub use self::defect::SegmentCheck;
 use self::defect::{Defect, defect};
 use self::holes::Hole;
-pub use self::manifest::{RebuiltManifest, rebuild_manifest};
-pub use self::outdated_copy::update_outdated_copy;
-use self::producers::{InvalidSegments, ProducerReplay, replay_start};
+pub use self::manifest::{RebuiltManifest, rebuild_manifest, update_outdated_copy};
 pub use self::replacement::{ReplacementSegment, with_replacements};
+pub use self::replay::LogContents;
+use self::replay::{InvalidSegments, ProducerReplay, replay_start};
 use self::runs::{Expected, Remains};
 use crate::leader_epochs::LeaderEpochCache;
 use crate::segment::remote::RemoteFolder;

@@ -10,7 +10,7 @@ use highwater_types::{Offset, Timestamp};
 use super::upload::aborted_in;
 use super::{Tier, TierError, TieredLog, Uploaded, Uploader};
 use crate::segment::active::segment_ms;
-use crate::segment::txn_index::reader::load_if_remote;
+use crate::segment::txn_index::load_if_remote;
 
 /// A segment of this size is not merged.
 const SMALL_BYTES: u64 = 16 << 20;

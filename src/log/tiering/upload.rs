@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 
 use super::{Tier, TierError, TieredLog, Uploads, empty_entry};
 use crate::compaction::{Replacement, Throttler};
-use crate::segment::batch_reader::BatchReader;
 use crate::segment::index_rebuild::ScannedIndex;
-use crate::segment::txn_index::reader::EntryReader;
+use crate::segment::scan::BatchReader;
+use crate::segment::txn_index::EntryReader;
 use crate::segment::{FileKind, Segment};
 
 /// A reader has a whole block on its disk before it uses an index entry, so a denser index would

@@ -4,22 +4,21 @@
 //!
 //! The order of checks and the error classes are Kafka's: exactly one magic 2 batch and an allowed
 //! codec ([`validate_framing`]), base offset 0, size, checksum, known codec, counts and flags,
-//! every record (`records`), recompression if the topic requires another codec (`rewrite`), and
-//! size against the segment. Error texts are Kafka's, without the partition name.
+//! every record (`records`), recompression if the topic requires another codec, and size against
+//! the segment. Error texts are Kafka's, without the partition name.
 //!
 //! Stricter than Kafka: trailing bytes are rejected even if they are not a whole batch (Kafka drops
 //! them), and varints must fit their type. An uncompressed batch whose offset deltas are not 0, 1,
 //! 2, ... is rewritten, which Kafka does only for compressed ones.
 
 mod records;
-mod rewrite;
-pub(super) mod verification_guard;
 
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
 use highwater_env::{ByteBudget, GrowError};
@@ -32,10 +31,8 @@ use highwater_records::compress::{Compression, DecompressError};
 use highwater_records::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use highwater_records::scan::{Framing, FramingError, frame};
 use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
-use records::{RecordsSummary, validate_records};
 
-use self::rewrite::rewrite;
-use self::verification_guard::VerificationGuard;
+use self::records::{RecordsSummary, rewrite, validate_records};
 
 /// The cleaner holds the records of a batch in memory, so in a compacted topic a batch may
 /// decompress to only this many times `max.message.bytes`, or to [`COMPACTED_BYTES_MIN`] if that is
@@ -547,4 +544,17 @@ fn with_timestamps(
         header = parse(&bytes);
     }
     ValidatedBatch { header, bytes, log_append_time: None, origin }
+}
+
+/// The token that the first batch of a transaction must present (KIP-890), which
+/// `producer_state::verification` issues and checks. Guards are unique within the process, so the
+/// guard of a completed transaction cannot open another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VerificationGuard(u64);
+
+impl VerificationGuard {
+    pub(crate) fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
 }

@@ -4,14 +4,19 @@
 //! rebuilds the indexes instead of trusting incomplete ones. Its producer snapshot may be missing
 //! too, but the segment is then deleted only once that has been written, if necessary with space
 //! from the log directory's reserve.
+//!
+//! The snapshot at the future start of the log may also be missing after a recovery on a full disk,
+//! or be corrupt. It is rebuilt before retention deletes the batches that it stands for. The state
+//! in memory is the source, because those batches may be damaged too.
 
 use std::io;
 
 use highwater_env::{OpenMode, is_disk_full};
 use highwater_storage::space_reserve;
-use highwater_types::Timestamp;
+use highwater_types::{Offset, Timestamp};
 
 use super::log::Log;
+use crate::producer_state::snapshots;
 use crate::segment::FileKind;
 
 impl Log {
@@ -97,5 +102,34 @@ impl Log {
         }
         self.lacks_base_snapshot = false;
         Ok(true)
+    }
+
+    /// Makes sure that a valid snapshot at `end` is on disk, where `end` is the base offset of a
+    /// segment. Blocks.
+    fn rebuild_lost_snapshot(&self, end: Offset, now: Timestamp) -> io::Result<()> {
+        if self.has_valid_snapshot(end)? {
+            return Ok(());
+        }
+        let state = self.producer_state.before(end, now);
+        let files = &self.env.files;
+        let path = self.snapshot_path(end);
+        let written = files.open(&path, OpenMode::CreateOrTruncate).and_then(|file| {
+            snapshots::write(file.as_ref(), &state, self.snapshot_batches)?;
+            file.sync()?;
+            files.sync_dir(&self.directory)
+        });
+        if written.is_err() {
+            files.remove_if_there(&path)?;
+        }
+        written
+    }
+
+    fn has_valid_snapshot(&self, at: Offset) -> io::Result<bool> {
+        let path = self.snapshot_path(at);
+        if self.env.files.stat(&path)?.is_none() {
+            return Ok(false);
+        }
+        let file = self.env.files.open(&path, OpenMode::ReadOnly)?;
+        Ok(snapshots::open_transactions(file.as_ref())?.is_some())
     }
 }

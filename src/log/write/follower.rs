@@ -1,7 +1,8 @@
-//! Appends the batches that a mirror has fetched to a log that is being served. They keep their
+//! Appends batches that another log has stored, as a follower does in Kafka. They keep their
 //! offsets and leader epochs, and only their checksums and their order are checked.
 //!
-//! Unlike the import of `stored`, an error leaves the log usable.
+//! A mirror appends to a log that is being served, which an error leaves usable. The import of a
+//! cluster's log uses `append_stored`, after whose error the log is discarded.
 
 use std::io;
 use std::sync::Arc;
@@ -10,8 +11,7 @@ use highwater_records::scan::{BatchDamage, FramingError, ScanEnd, StoredBatch, s
 use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::log::Log;
-use super::stored::incoming;
-use crate::error::AppendError;
+use crate::error::{AppendError, invalid_data};
 use crate::producer_state::ProducerState;
 use crate::round_mark;
 use crate::segment::active::IncomingBatch;
@@ -200,7 +200,7 @@ impl Log {
     }
 
     /// Starts a segment above the log end offset, which moves there.
-    pub(super) fn roll_at(&mut self, base_offset: Offset, now: Timestamp) -> io::Result<()> {
+    fn roll_at(&mut self, base_offset: Offset, now: Timestamp) -> io::Result<()> {
         self.active.log()?;
         let log_end_offset = std::mem::replace(&mut self.log_end_offset, base_offset);
         self.roll(now).inspect_err(|_| {
@@ -229,5 +229,85 @@ impl Log {
     fn write_run(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.tail.clear();
         self.open_for_append(bytes.len())?.write_all_at(bytes, self.active.position)
+    }
+
+    /// The batches must be verified, and in order from the log end offset on. No batch is from a
+    /// later leader epoch than `epoch_max`, unless that field is damaged. Segments roll only where
+    /// their index requires it. Does not publish a view. After an error the log must be discarded.
+    pub(crate) fn append_stored(
+        &mut self,
+        mut batches: &[u8],
+        epoch_max: Option<LeaderEpoch>,
+    ) -> io::Result<()> {
+        while !batches.is_empty() {
+            let (fitting, rest) = batches.split_at(self.fitting_bytes(batches));
+            if fitting.is_empty() && self.active.position == 0 {
+                self.skip_to_first(batches)?;
+                continue;
+            }
+            let position = self.active.position;
+            self.active.log()?.write_all_at(fitting, position)?;
+            scan(fitting).try_for_each(|(_, batch)| self.apply_stored(&batch, epoch_max))?;
+            if !rest.is_empty() {
+                self.roll(self.env.clock.wall())?;
+            }
+            batches = rest;
+        }
+        Ok(())
+    }
+
+    /// Starts a segment at a batch that follows a gap too wide for an index.
+    fn skip_to_first(&mut self, batches: &[u8]) -> io::Result<()> {
+        let first = StoredBatch::first(batches).map(|batch| batch.offset_field());
+        let Some(offset) = first.filter(|offset| *offset > self.active_base_offset()) else {
+            return Err(invalid_data("a batch spans too many offsets to be indexed"));
+        };
+        self.roll_at(offset, self.env.clock.wall())
+    }
+
+    /// The size of the first batches, as far as the active segment can take them.
+    fn fitting_bytes(&self, batches: &[u8]) -> usize {
+        let runs = scan(batches).map(|(position, batch)| IncomingBatch {
+            size: (position + batch.bytes().len()) as u64,
+            ..incoming(&batch)
+        });
+        let longest = runs.take_while(|run| self.active.can_index(run)).last();
+        longest.map_or(0, |run| run.size as usize)
+    }
+
+    fn apply_stored(
+        &mut self,
+        batch: &StoredBatch<'_>,
+        epoch_max: Option<LeaderEpoch>,
+    ) -> io::Result<()> {
+        // Messages of magic 0 and 1 have no header.
+        if let Some(header) = batch.header() {
+            let epoch = header.partition_leader_epoch;
+            if self.leader_epoch_cache.is_newer(epoch) {
+                let epochs = Arc::make_mut(&mut self.leader_epoch_cache);
+                epochs.observe(epoch, header.base_offset, epoch_max);
+            }
+            if let Some(aborted) = self.abort_entry_for(batch.bytes(), &header) {
+                self.active.write_aborted(&aborted)?;
+            }
+        }
+        self.apply_written(batch);
+        Ok(())
+    }
+
+    /// Updates the producer state, the indexes and the log end offset.
+    fn apply_written(&mut self, batch: &StoredBatch<'_>) {
+        if let Some(header) = batch.header() {
+            self.apply_to_producers(batch.bytes(), &header);
+        }
+        self.apply_to_segment(&incoming(batch));
+    }
+}
+
+fn incoming(batch: &StoredBatch<'_>) -> IncomingBatch {
+    IncomingBatch {
+        size: batch.bytes().len() as u64,
+        last_offset: batch.last_offset(),
+        max_timestamp: batch.max_timestamp(),
     }
 }

@@ -9,9 +9,7 @@ use highwater_records::format::aborted_index::AbortedEntry;
 
 use super::log::Log;
 use crate::segment::index_rebuild::ScannedIndex;
-use crate::segment::txn_index::reader::RebuiltTxnIndex;
-use crate::segment::txn_index::state::Trust;
-use crate::segment::txn_index::writer::create_empty_txn_index;
+use crate::segment::txn_index::{RebuiltTxnIndex, Trust, create_empty_txn_index};
 use crate::segment::{FileKind, Segment, file_name};
 
 impl Log {

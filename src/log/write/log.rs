@@ -16,11 +16,10 @@ use highwater_types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
 };
 
-use super::append_times::AppendBound;
 use super::directory_sync::{Unsynced, sync_or_drop_cache};
 use super::interim_snapshot::InterimSnapshots;
 use super::remote::RemotePart;
-use super::retention::PendingDeletion;
+use super::retention::{AppendBound, PendingDeletion};
 use crate::error::AppendError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::memory::{Eviction, IdleCensus};
@@ -32,7 +31,7 @@ use crate::read::view::{LogView, gaps_below, index_gap_bytes_max};
 use crate::segment::active::ActiveSegment;
 use crate::segment::{FileKind, SegmentList, file_name};
 use crate::tail::TailWriter;
-use crate::validation::verification_guard::VerificationGuard;
+use crate::validation::VerificationGuard;
 
 /// One partition's log, owned by its appender.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use highwater_storage::journal::JournalReader;
 
 use super::plan::Batches;
 use crate::recovery::recover_segment::bypass_cache;
-use crate::segment::batch_reader::BatchReader;
+use crate::segment::scan::BatchReader;
 use crate::write::directory_sync::sync_or_drop_cache;
 
 /// How a segment differs from its journaled batches.

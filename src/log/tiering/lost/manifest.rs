@@ -1,15 +1,18 @@
-//! Rebuilds a lost manifest from the objects of its segments.
+//! Rebuilds a lost manifest from the objects of its segments, or that in an outdated copy of a
+//! partition directory. The original of such a copy may since have uploaded segments, which the
+//! sweep would take for orphans, and deleted others.
 //!
-//! Estimates the entry of an object that has no valid trailer, from its name and its batches.
-//!
-//! The entry takes the whole object for batches, and never passes for intact. A repair therefore
-//! replaces it like any other damaged segment.
+//! The entry of an object that has no valid trailer is estimated from its name and its batches. It
+//! takes the whole object for batches, and never passes for intact. A repair therefore replaces it
+//! like any other damaged segment.
 
 use std::cmp::Reverse;
 use std::io;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
+use highwater_env::{FileSystem, write_atomically};
 use highwater_records::format::tier_manifest::{
     ObjectPart, RemoteSegment, TRAILER_LEN, TierManifest,
 };
@@ -17,10 +20,13 @@ use highwater_storage::remote::wal::LogId;
 use highwater_storage::remote::{Store, StoreError};
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::producers::{InvalidSegments, ProducerReplay, replay, replay_start};
+use super::replay::{InvalidSegments, ProducerReplay, replay, replay_start};
 use crate::error::invalid_data;
+use crate::recovery::partition_directory::{create_empty_segment, segment_bases};
+use crate::recovery::tier_manifest::read_tier_manifest;
 use crate::repair::{MISSING_OFFSETS_MAX, SEGMENT_OFFSETS_MAX};
 use crate::segment::remote::RemoteFolder;
+use crate::segment::{FileKind, file_name};
 use crate::tiering::{empty_entry, empty_manifest};
 
 /// The id of an entry for offsets that no object has. It is then given up like a lost segment.
@@ -149,7 +155,7 @@ pub(super) fn is_estimate(segment: &RemoteSegment) -> bool {
 }
 
 /// Returns the id of the manifest that the object belongs to, and an entry without offsets.
-pub(super) fn from_name(name: &str, size: u64) -> Option<(u64, RemoteSegment)> {
+fn from_name(name: &str, size: u64) -> Option<(u64, RemoteSegment)> {
     let (manifest_id, id) = RemoteFolder::ids_in(name)?;
     let mut fields = name.rsplit('/').next()?.rsplitn(4, '-').skip(2);
     let base_offset = Offset::new(fields.next()?.parse().ok()?);
@@ -165,7 +171,7 @@ pub(super) fn from_name(name: &str, size: u64) -> Option<(u64, RemoteSegment)> {
 
 /// Extends an entry of [`from_name`] to its last valid batch below `end_max`. Returns `None` if
 /// there is none. Blocks.
-pub(super) fn with_batches(
+fn with_batches(
     store: &Store,
     folder: &RemoteFolder,
     named: &RemoteSegment,
@@ -193,6 +199,44 @@ pub(super) fn with_batches(
         Err(StoreError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Makes the log in `directory`, which is not open, list the segments that the store has now. It
+/// may be repeated after a crash. Blocks.
+pub fn update_outdated_copy(
+    files: &dyn FileSystem,
+    directory: &Path,
+    store: Option<&Store>,
+) -> io::Result<()> {
+    let Some((mut file, own)) = read_tier_manifest(files, directory)? else { return Ok(()) };
+    let store = store.ok_or(StoreError::NotConfigured)?;
+    let bases = segment_bases(files, directory)?;
+    let can_continue = |found: &TierManifest| {
+        let end = found.tiered_end();
+        let mut segments = found.segments.iter();
+        found.id == own.id
+            && segments.all(|segment| segment.id != UNKNOWN_SEGMENT && !is_estimate(segment))
+            && bases.iter().find(|(base, _)| *base >= end).is_none_or(|(base, _)| *base == end)
+    };
+    let rebuilt = rebuild_manifest(store, (own.topic_id, own.partition))?;
+    let RebuiltManifest { manifest, producers } = match rebuilt {
+        Some(rebuilt) if can_continue(&rebuilt.manifest) => rebuilt,
+        None if own.segments.is_empty() => return Ok(()),
+        Some(_) | None => {
+            return Err(io::Error::other(
+                "the segments in the object store do not fit this copy. Restore the missing \
+                 objects, or delete its highwater-tier.* files to serve only its local segments",
+            ));
+        }
+    };
+    let end = manifest.tiered_end();
+    let snapshot = directory.join(file_name(end, FileKind::Snapshot));
+    if files.stat(&snapshot)?.is_none() {
+        write_atomically(files, &snapshot, &producers)?;
+    }
+    create_empty_segment(files, directory, end)?;
+    files.sync_dir(directory)?;
+    file.write(files, directory, &manifest.encode())
 }
 
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! Rebuilds producer state from the segments in the store.
+//! Replays the segments in the store without opening their log: to rebuild producer state, or to
+//! visit all batches of a log, including those that only the write-ahead log has.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use highwater_records::batch::BatchHeader;
 use highwater_records::format::aborted_index::AbortedEntry;
-use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment};
+use highwater_records::format::tier_manifest::{ObjectPart, RemoteSegment, TierManifest};
 use highwater_records::marker::read_marker;
 use highwater_records::scan::{Framing, StoredBatch, frame, scan};
+use highwater_storage::remote::wal::{LogId, Section};
 use highwater_storage::remote::{BLOCK_BYTES, Store, StoreError};
 use highwater_types::{Offset, ProducerIdAndEpoch, Timestamp};
 
@@ -117,7 +119,7 @@ pub(super) fn replay(
 }
 
 /// Visits the valid ones of the whole batches in `bytes`, and returns their size.
-pub(super) fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
+fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
     let mut valid_bytes = 0;
     for (_, batch) in scan(bytes).filter(|(_, batch)| batch.verify().is_ok()) {
         valid_bytes += batch.bytes().len() as u64;
@@ -126,4 +128,44 @@ pub(super) fn visit_valid(bytes: &[u8], visit: Visit<'_>) -> u64 {
         }
     }
     valid_bytes
+}
+
+/// Turns the sections of a salvage into batches.
+#[derive(Debug, Default)]
+pub struct LogContents {
+    /// The offset after the last visited batch of each log. Segments and sections may overlap.
+    ends: HashMap<LogId, Offset>,
+}
+
+impl LogContents {
+    /// Visits the valid batches that `section` adds to its log. Blocks.
+    pub fn add(
+        &mut self,
+        store: &Store,
+        section: &Section<'_>,
+        visit: &mut dyn FnMut(&BatchHeader, &StoredBatch<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Some(log) = section.log() else { return Ok(()) };
+        let end = self.ends.entry(log).or_insert(Offset::ZERO);
+        let mut visited = Ok(());
+        let visit = &mut |header: &BatchHeader, batch: &StoredBatch<'_>| {
+            if visited.is_ok() && header.base_offset >= *end {
+                *end = header.last_offset().plus(1);
+                visited = visit(header, batch);
+            }
+        };
+        match section {
+            Section::LogState(state) if !state.tier_manifest.is_empty() => {
+                let manifest =
+                    TierManifest::decode(state.tier_manifest).map_err(io::Error::other)?;
+                let folder = RemoteFolder::of(&manifest, None);
+                for segment in &manifest.segments {
+                    replay(store, &folder, segment, &mut InvalidSegments::new(), visit)?;
+                }
+            }
+            Section::Batches { bytes, .. } => _ = visit_valid(bytes, visit),
+            _ => {}
+        }
+        visited
+    }
 }
