@@ -39,16 +39,11 @@ pub enum OpenError {
     /// What recovery wrote could not be synced. This is fatal for the whole log directory.
     #[error("syncing the recovered log in {} failed: {source}", .directory.display())]
     Sync { directory: PathBuf, source: io::Error },
-    /// A required file is corrupt or missing.
     #[error("{} is damaged: {reason}", .file.display())]
     Damaged { file: PathBuf, reason: String },
     /// The directory belongs to another topic, such as a deleted one of the same name.
     #[error("{} belongs to topic {found}, according to its partition.metadata; delete that file if it is damaged, or run `highwater repair`", .directory.display())]
-    OtherTopic {
-        directory: PathBuf,
-        /// The id in its `partition.metadata`.
-        found: TopicId,
-    },
+    OtherTopic { directory: PathBuf, found: TopicId },
 }
 
 /// The error for stored bytes that cannot be used.

@@ -77,7 +77,6 @@ impl LeaderEpochCache {
         self.with_entries(moved)
     }
 
-    /// The epoch in which `offset` was written.
     pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|index| self.entries[index].epoch)

@@ -27,7 +27,6 @@ pub struct Slice {
 }
 
 impl Slice {
-    /// True if any part must be read from a file.
     pub fn is_in_file(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::File { .. }))
     }

@@ -20,7 +20,6 @@ use crate::segment::{FileKind, Segment, advance_to, base_offset_of, file_name};
 use crate::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::write::log::Log;
 
-/// Where a log is truncated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncation {
     /// The base offset of the last segment that remains, from which recovery must scan.

@@ -19,7 +19,6 @@ const VERSION: &str = "0";
 /// Offsets by partition, as `recovery-point-offset-checkpoint` and its siblings hold them.
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, Offset>;
 
-/// A malformed checkpoint file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
     #[error("it is not valid UTF-8")]
@@ -28,7 +27,6 @@ pub enum CheckpointError {
     Version(String),
     #[error("line 2: expected the number of entries, found `{0}`")]
     Count(String),
-    /// The number of entries differs from the count in line 2.
     #[error("found {found} entries, but line 2 declares {expected}")]
     WrongCount { expected: usize, found: usize },
     #[error("line {line}: malformed entry `{text}`")]

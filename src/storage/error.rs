@@ -15,44 +15,19 @@ pub enum OpenDirectoryError {
     /// An I/O error, including missing permissions.
     #[error("{} cannot be read or written: {source}{}", .path.display(), remedy(.source))]
     Io { path: PathBuf, source: io::Error },
-    /// A required file is corrupt.
     #[error("{} is damaged: {reason}. Restore it from a backup, or rewrite it as docs/operations/repair.md describes", .path.display())]
     Damaged { path: PathBuf, reason: String },
     /// A valid file that this release does not support.
     #[error("{}: {reason}", .path.display())]
-    CannotServe {
-        path: PathBuf,
-        /// The cause and the remedy.
-        reason: String,
-    },
-    /// The directory belongs to another node.
+    CannotServe { path: PathBuf, reason: String },
     #[error("{} has node.id={found}, but this node is configured as {configured}: set node.id={found}, or choose another log directory", .path.display())]
-    OtherNode {
-        /// The path of `meta.properties`.
-        path: PathBuf,
-        found: BrokerId,
-        /// The configured `node.id`.
-        configured: BrokerId,
-    },
-    /// The directory belongs to another cluster.
+    OtherNode { path: PathBuf, found: BrokerId, configured: BrokerId },
     #[error("{} has cluster.id={found}, but this node belongs to cluster {expected}: all log directories of a node must come from one cluster", .path.display())]
-    OtherCluster {
-        /// The path of `meta.properties`.
-        path: PathBuf,
-        found: String,
-        /// The cluster id of this node.
-        expected: String,
-    },
-    /// Two entries of `log.dirs` are the same directory, or copies of one.
+    OtherCluster { path: PathBuf, found: String, expected: String },
     #[error("{} and {} have the same directory.id or are the same directory: list each log directory once in log.dirs; if one is a copy, remove its meta.properties and its data", .first.display(), .second.display())]
     Twice { first: PathBuf, second: PathBuf },
-    /// The directory contains partitions but no `meta.properties`.
     #[error("{} holds partitions such as {partition} but no meta.properties: restore that file or rewrite it as docs/operations/repair.md describes, repeat an interrupted `highwater restore`, or choose an empty directory", .directory.display())]
-    NotFormatted {
-        directory: PathBuf,
-        /// One of the partitions.
-        partition: String,
-    },
+    NotFormatted { directory: PathBuf, partition: String },
 }
 
 impl OpenDirectoryError {

@@ -18,7 +18,6 @@ use super::log_directory::{Identity, LOCK_FILE, LogDirectory, read};
 use super::meta_properties::{MetaProperties, MetaPropertiesError};
 use super::{CleanShutdown, LastShutdown};
 
-/// An inspected directory, locked if it exists.
 #[derive(Debug)]
 pub struct FoundDirectory {
     env: Env,
@@ -93,7 +92,6 @@ impl FoundDirectory {
         self.meta.as_ref().map(|meta| meta.cluster_id.as_str())
     }
 
-    /// `directory.id`, if it is known.
     pub fn directory_id(&self) -> Option<DirectoryId> {
         self.stored_id().or(self.assumed_id)
     }
@@ -107,7 +105,6 @@ impl FoundDirectory {
         self.meta.as_ref().and_then(|meta| meta.directory_id)
     }
 
-    /// Returns how the previous run left the directory.
     pub fn last_shutdown(&self) -> LastShutdown {
         match (&self.meta, self.marker) {
             (None, _) => LastShutdown::Fresh,

@@ -31,7 +31,6 @@ pub enum Checkpoint {
     RecoveryPoint,
     /// The log start offset, if it is above the base offset of the first segment.
     LogStart,
-    /// The high watermark.
     HighWatermark,
     /// The first dirty offset of a compacted partition.
     Cleaner,
@@ -76,7 +75,6 @@ pub enum LastShutdown {
     Unclean,
 }
 
-/// The identity of a claimed directory.
 #[derive(Debug)]
 pub(super) struct Identity {
     pub(super) cluster_id: String,
@@ -143,17 +141,14 @@ impl LogDirectory {
         &self.path
     }
 
-    /// `cluster.id`.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// `directory.id`.
     pub fn directory_id(&self) -> DirectoryId {
         self.directory_id
     }
 
-    /// Returns how the previous run left the directory.
     pub fn last_shutdown(&self) -> LastShutdown {
         self.last_shutdown
     }

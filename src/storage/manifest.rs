@@ -37,7 +37,6 @@ const OBSOLETE_LINES_MIN: usize = 100;
 /// The id of the topic that each partition's log belongs to, or last belonged to.
 pub type Entries = HashMap<TopicPartition, TopicId>;
 
-/// The manifest of one log directory.
 #[derive(Debug)]
 pub struct Manifest {
     files: Arc<dyn FileSystem>,
@@ -69,7 +68,6 @@ struct State {
     file: Option<Arc<dyn File>>,
 }
 
-/// Appends that still have to be synced.
 #[derive(Debug)]
 pub struct UnsyncedAppends {
     pub file: Arc<dyn File>,

@@ -9,12 +9,10 @@ use std::fmt::Write as _;
 use highwater_config::parse_strict_properties;
 use highwater_types::{BrokerId, DirectoryId, Timestamp};
 
-/// Identity of a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     /// `cluster.id`: 22 characters if Kafka generated it, any string if an operator chose it.
     pub cluster_id: String,
-    /// `node.id`.
     pub node_id: BrokerId,
     /// `directory.id`; absent in directories that were formatted before Kafka 3.7.
     pub directory_id: Option<DirectoryId>,
@@ -30,12 +28,10 @@ pub enum MetaPropertiesError {
     Missing(&'static str),
     #[error("`{key}={value}` is malformed")]
     Malformed { key: &'static str, value: String },
-    /// Version 0, written by a ZooKeeper-mode broker.
     #[error(
         "version 0 was written by a ZooKeeper-mode broker; migrate the cluster to KRaft with Kafka 3.9 first"
     )]
     ZooKeeper,
-    /// A version newer than 1.
     #[error("version {0} is newer than this release supports")]
     Newer(i32),
 }

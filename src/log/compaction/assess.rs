@@ -54,13 +54,11 @@ struct SegmentSummary {
 }
 
 impl Assessment {
-    /// The dirty share of the log's bytes.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// True if the log is to be cleaned now.
     pub fn is_due(&self, settings: &TopicSettings) -> bool {
         let overdue = self.overdue_ms > 0 && self.cleanable_bytes > 0;
         overdue || self.dirty_ratio() > settings.min_cleanable_dirty_ratio

@@ -63,9 +63,7 @@ pub(super) enum FilterError {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanerStats {
-    /// Bytes of batches read.
     pub bytes_read: u64,
-    /// Bytes of batches retained.
     pub bytes_kept: u64,
     /// Records read, excluding those of aborted transactions.
     pub records_read: u64,
@@ -122,7 +120,6 @@ impl<'r> Filter<'r> {
         Self { numbered, ..self }
     }
 
-    /// As [`CleanedTransactions::add_aborted`].
     pub(super) fn add_aborted(&mut self, entries: Vec<AbortedEntry>) {
         self.transactions.add_aborted(entries);
     }
@@ -346,7 +343,6 @@ impl Rules<'_> {
         Candidate { key: key.map(|key| self.keys.hash(key)), offset, is_tombstone: value.is_none() }
     }
 
-    /// True if every record of the batch is superseded.
     fn is_fully_superseded(&self, header: &BatchHeader) -> bool {
         self.covers(header)
             && self.superseded.count(header) == u64::from(header.records_count.unsigned_abs())

@@ -30,13 +30,11 @@ const LOAD_WHILE_GROWING: f64 = 0.7;
 
 #[derive(Clone, Copy, Debug)]
 pub struct KeyMapLimits {
-    /// Maximum memory in bytes.
     pub bytes_max: usize,
     /// The maximum share of used slots (`log.cleaner.io.buffer.load.factor`).
     pub load_factor: f64,
 }
 
-/// The hash that represents a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyHash([u64; 2]);
 
@@ -71,12 +69,10 @@ impl Slot {
     }
 }
 
-/// Why a key could not be inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InsertError {
     /// The map has reached its configured size.
     Limit,
-    /// The memory budget is exhausted.
     Memory,
 }
 
@@ -101,7 +97,6 @@ impl KeyMap {
         self.used
     }
 
-    /// Bytes of memory.
     pub(super) fn bytes(&self) -> usize {
         self.slots.len() * SLOT_BYTES
     }

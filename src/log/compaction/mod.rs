@@ -43,7 +43,6 @@ pub use crate::round_mark::{mark_round, unfinished_round_end};
 /// offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirtyRange {
-    /// First dirty offset.
     pub from: Offset,
     /// Exclusive end.
     pub to: Offset,
@@ -73,31 +72,20 @@ pub struct Cancelled;
 /// swapped in remain.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The throttler cancelled the round.
     #[error("cleaning was cancelled")]
     Stopped,
-    /// A batch is corrupt or unreadable.
     #[error("the segment {base} is damaged at position {position}: {reason}")]
-    Damaged {
-        /// The base offset of the segment.
-        base: Offset,
-        /// The position of the batch.
-        position: u64,
-        reason: String,
-    },
-    /// One batch has more keys than the map may hold.
+    Damaged { base: Offset, position: u64, reason: String },
     #[error("the keys of the batch at offset {offset} do not fit log.cleaner.dedupe.buffer.size")]
     KeysDoNotFit {
         /// The first offset that is not clean.
         offset: Offset,
     },
-    /// The memory budget cannot supply a key map at present.
     #[error("the memory budget is exhausted; cannot allocate the cleaner's key map")]
     NoMemory,
     /// Out of disk space or file descriptors; retriable.
     #[error("out of disk space or file descriptors")]
     NoRoom,
-    /// A file cannot be read.
     #[error("reading the log failed: {0}")]
     Read(io::Error),
     /// The new files cannot be written; the log is unchanged.

@@ -27,7 +27,6 @@ use crate::validation::compacted_bytes_max;
 /// 128 MiB map, which is full at five million keys, gets bits for 67 million records.
 const BITMAP_DIVISOR: usize = 16;
 
-/// The result of the first pass.
 #[derive(Debug)]
 pub(super) struct NewestRecords {
     pub(super) keys: KeyMap,
@@ -38,7 +37,6 @@ pub(super) struct NewestRecords {
     pub(super) end: Offset,
 }
 
-/// The first pass of a round.
 pub(super) struct FirstPass<'p> {
     pub(super) source: &'p CleaningSource,
     pub(super) range: DirtyRange,

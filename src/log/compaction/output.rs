@@ -31,7 +31,6 @@ pub(super) struct Output<'s> {
     /// Batches of that segment that are not yet in its file.
     buffer: Vec<u8>,
     write_bytes: usize,
-    /// Files to be synced.
     unsynced: Vec<Arc<dyn File>>,
     /// The segment being written contains a transaction marker.
     has_marker: bool,

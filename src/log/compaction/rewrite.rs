@@ -175,7 +175,6 @@ impl NewBatch {
     }
 }
 
-/// Writes the header and the checksum of a whole batch.
 fn write_header(header: &BatchHeader, batch: &mut [u8]) {
     let first: &mut [u8; HEADER_LEN] =
         batch.first_chunk_mut().expect("space for the header was reserved");

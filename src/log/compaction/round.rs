@@ -201,7 +201,6 @@ fn legacy_horizon(source: &CleaningSource, range: DirtyRange) -> Result<i64, Cle
     Ok(modified.get().saturating_sub(source.settings.delete_retention_ms))
 }
 
-/// The properties of a segment that grouping uses.
 #[derive(Clone, Copy, Debug)]
 struct SegmentSize {
     base: Offset,

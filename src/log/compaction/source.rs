@@ -187,7 +187,6 @@ pub(super) enum LastRecord {
 }
 
 impl LastRecords {
-    /// Bytes of memory.
     pub(super) fn bytes(&self) -> usize {
         size_of_val(self.0.as_slice())
     }

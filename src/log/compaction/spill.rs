@@ -233,7 +233,6 @@ impl NumberedRecords {
             .is_some_and(|word| word >> (number % 64) & 1 != 0)
     }
 
-    /// Bytes of memory.
     pub(super) fn bytes(&self) -> usize {
         size_of_val(self.superseded.as_slice())
     }

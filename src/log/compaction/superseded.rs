@@ -15,7 +15,6 @@ const WORD_BITS: u64 = u64::BITS as u64;
 /// The size of the first allocation, in words.
 const WORDS_MIN: usize = 1 << 10;
 
-/// The bitmap of one cleaning round.
 #[derive(Debug)]
 pub(super) struct Superseded {
     /// The offset of the first bit.
@@ -50,7 +49,6 @@ impl Superseded {
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// True if the bitmap covers every offset of the batch.
     pub(super) fn covers(&self, batch: &BatchHeader) -> bool {
         self.locate(batch.base_offset).is_some() && self.locate(batch.last_offset()).is_some()
     }

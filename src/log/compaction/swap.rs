@@ -15,7 +15,6 @@ use super::output::remove_all;
 use crate::segment::{FileKind, Segment, SegmentList, Suffix};
 use crate::write::log::Log;
 
-/// Cleaned segments, and the segments that they replace.
 #[derive(Debug)]
 pub struct Replacement {
     pub(super) old: Vec<Arc<Segment>>,

@@ -61,16 +61,13 @@ impl CopySource {
 /// Why copying failed. The source log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// The throttler cancelled the copy.
     #[error("copying to the future log was cancelled")]
     Stopped,
     /// Source files were deleted during the pass; the next pass uses a new view.
     #[error("segments were deleted while they were copied")]
     Changed,
-    /// Out of disk space in the target directory, or out of file descriptors.
     #[error("the target disk is full, or file descriptors are exhausted")]
     NoRoom,
-    /// The log cannot be read.
     #[error("reading the log failed: {0}")]
     Source(io::Error),
     /// The future log cannot be written or synced. This is fatal for the target directory.
@@ -79,7 +76,6 @@ pub enum CopyError {
 }
 
 impl CopyError {
-    /// Classifies an error of the future log.
     pub fn from_target(error: io::Error) -> Self {
         if is_resource_exhausted(&error) { Self::NoRoom } else { Self::Target(error) }
     }

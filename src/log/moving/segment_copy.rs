@@ -26,11 +26,9 @@ pub(super) struct SegmentCopy {
     pub(super) log_bytes: u64,
     /// The `.log` has been renamed to its final name.
     is_renamed: bool,
-    /// The segment is sealed and completely copied.
     pub(super) is_complete: bool,
 }
 
-/// The directory of the future log.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) files: Arc<dyn FileSystem>,
@@ -42,7 +40,6 @@ impl Target {
         self.directory.join(format!("{}{}", file_name(base_offset, kind), suffix.as_str()))
     }
 
-    /// Deletes a file if it exists.
     pub(super) fn remove(&self, path: &Path) -> Result<(), CopyError> {
         self.files.remove_if_there(path).map_err(CopyError::from_target)
     }

@@ -266,7 +266,6 @@ impl ProducerState {
         }
     }
 
-    /// Evicts the producers that `eviction` has selected.
     pub(crate) fn evict_selected(&mut self, eviction: &mut Eviction) {
         if eviction.idle_class_min < Seconds::MAX {
             self.evict(eviction);
@@ -295,7 +294,6 @@ impl ProducerState {
         Err(memory.reject())
     }
 
-    /// Resizes the permit to the table's current size.
     pub(super) fn update_permit(&mut self) {
         let bytes = self.table.bytes();
         let Some((memory, permit)) = &mut self.memory else { return };

@@ -92,7 +92,6 @@ pub(super) struct ProducerState {
     table: ProducerTable,
     /// Open transactions by first offset.
     open_transactions: BTreeMap<Offset, ProducerId>,
-    /// Transaction verifications in progress.
     pub(super) verifications: Verifications,
     /// The pool and the table's permit in it; `None` if the memory is not accounted.
     memory: Option<(Arc<ProducerMemory>, BytePermit)>,
@@ -220,12 +219,10 @@ impl ProducerState {
             || self.sorted().any(|(_, producer)| producer.coordinator_epoch >= 0)
     }
 
-    /// First offset of the oldest open transaction.
     pub(super) fn first_unstable_offset(&self) -> Option<Offset> {
         self.open_transactions.keys().next().copied()
     }
 
-    /// The time of the last write by the producer of the oldest open transaction.
     pub(super) fn oldest_transaction_last_write(&self) -> Option<Timestamp> {
         let (_, id) = self.open_transactions.first_key_value()?;
         Some(self.get(*id)?.last_timestamp)
@@ -348,7 +345,6 @@ impl ProducerStateEntry {
         }
     }
 
-    /// True if the producer has an open transaction in this epoch.
     pub(super) fn is_in_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.transaction_first_offset.is_some() && self.epoch == epoch
     }

@@ -31,7 +31,6 @@ pub struct BatchSpan {
     pub is_skipped: bool,
 }
 
-/// The result of a [`BatchQuery`].
 #[derive(Debug)]
 pub struct BatchRead {
     /// The offsets that the read has covered. Those that no batch contains do not exist.

@@ -30,7 +30,6 @@ pub struct StoredRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// `None` before magic 2.
     headers: Option<Headers<'a>>,
-    /// The codec of its batch.
     pub codec: Codec,
     pub is_transactional: bool,
 }

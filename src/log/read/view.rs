@@ -49,7 +49,6 @@ pub enum TimeQuery {
     Max,
 }
 
-/// The result of a [`TimeQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's ListOffsets")]
 pub struct OffsetAtTime {
@@ -60,7 +59,6 @@ pub struct OffsetAtTime {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is below the log start offset or beyond the log end offset.
     #[error("offset {offset} is outside {log_start}..={log_end}")]
     OutOfRange { offset: Offset, log_start: Offset, log_end: Offset },
     /// The disk failed.
@@ -82,9 +80,7 @@ pub struct LogView {
     pub(crate) active_largest: LargestTimestamp,
     pub(crate) tail: Arc<Tail>,
     pub(crate) leader_epoch_cache: Arc<LeaderEpochCache>,
-    /// See [`gaps_below`].
     pub(crate) gaps_below: Offset,
-    /// See [`index_gap_bytes_max`].
     pub(crate) index_gap_bytes_max: u64,
     /// See [`LogView::tiered_end`]; −1 for `None`.
     pub(crate) tiered_end: Offset,
@@ -126,12 +122,10 @@ impl LogView {
         marks.any(|mark| mark.covers(epoch) && mark.offset >= self.log_end)
     }
 
-    /// The leader epoch in which `offset` was written.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.leader_epoch_cache.epoch_at(offset)
     }
 
-    /// True if `offset` is in an older segment than `end`.
     pub fn is_in_older_segment(&self, offset: Offset, end: Offset) -> bool {
         self.segments.number_of(offset) < self.segments.number_of(end)
     }
@@ -147,7 +141,6 @@ impl LogView {
         (self.tiered_end >= Offset::ZERO).then_some(self.tiered_end)
     }
 
-    /// The first offset that is on the local disk.
     pub fn local_start(&self) -> Offset {
         self.segments.first_local().base_offset.max(self.log_start)
     }

@@ -98,7 +98,6 @@ fn is_last_offset_entry_valid(segment: &Segment, len: u64) -> io::Result<bool> {
     Ok(batch.is_some_and(|batch| batch.last_offset == entry.offset))
 }
 
-/// Returns up to the last two entries.
 fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
     let count = segment.index.counts().times;
     if count == 0 {

@@ -392,7 +392,6 @@ impl DamageRules {
     }
 }
 
-/// The base offsets of the files of one kind.
 pub(crate) fn base_offsets_of(names: &BTreeSet<String>, kind: FileKind) -> BTreeSet<Offset> {
     let of_kind = names.iter().filter(|name| name.get(21..) == Some(kind.extension()));
     of_kind.filter_map(base_offset_of).collect()

@@ -62,7 +62,6 @@ pub(crate) struct LoadedLog {
     pub(crate) first_damaged: Option<Offset>,
 }
 
-/// The working state for opening one log.
 #[derive(Debug)]
 pub(crate) struct Recovery<'a> {
     pub(crate) args: &'a OpenLog,
@@ -95,7 +94,6 @@ pub(crate) struct RebuiltSegment {
     pub(crate) aborted: Vec<AbortedEntry>,
 }
 
-/// A recovered segment and its end offset.
 pub(crate) struct RecoveredSegment {
     pub(crate) active: ActiveSegment,
     pub(crate) log_end_offset: Offset,
@@ -383,7 +381,6 @@ impl<'a> Recovery<'a> {
         RecoveredSegment { active, log_end_offset: base, was_truncated: false, is_in_memory: false }
     }
 
-    /// Loads the last segment after a clean shutdown.
     fn load_after_clean_shutdown(
         &mut self,
         found: &DiscoveredSegment,

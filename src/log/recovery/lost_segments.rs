@@ -178,7 +178,6 @@ fn awaits_removal(
 const PREFIX: &str = "highwater-lost-offsets.v1.";
 const OFFSET_MAX: i64 = i64::MAX - 1;
 
-/// Whether the file `name` in a partition directory records lost offsets.
 pub fn is_loss_mark(name: &str) -> bool {
     parse(name).is_some()
 }

@@ -160,7 +160,6 @@ impl Log {
         Self::open_with_progress(args, &NoProgress)
     }
 
-    /// As [`Log::open`], and reports the progress of recovery to `progress`.
     pub fn open_with_progress(
         args: OpenLog,
         progress: &dyn RecoveryProgress,

@@ -48,9 +48,7 @@ pub(crate) enum SyncTime {
     Later,
 }
 
-/// A partition directory that was found or created.
 pub(crate) struct PartitionDirectory {
-    /// Names of the files in it.
     pub(crate) names: BTreeSet<String>,
     pub(crate) is_new: bool,
     /// Its `partition.metadata` exists and has this topic's id.

@@ -96,7 +96,6 @@ fn replay(
     Ok(end)
 }
 
-/// The snapshot files of one partition during recovery.
 #[derive(Debug)]
 pub(crate) struct SnapshotFiles {
     files: Arc<dyn FileSystem>,

@@ -84,7 +84,6 @@ pub(crate) fn remove_offloaded(
 }
 
 impl Log {
-    /// Adds the remote segments to a recovered log.
     pub(crate) fn attach_remote(&mut self, mut part: RemotePart) -> io::Result<()> {
         self.reconcile_uploaded(&mut part)?;
         let tiered_end = part.manifest.tiered_end();

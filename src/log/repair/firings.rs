@@ -128,7 +128,6 @@ impl LostFirings {
         log.for_each_kept_batch(files, |header, batch| self.add_target_batch(target, header, batch))
     }
 
-    /// Looks for copies in a batch of `target`.
     pub fn add_target_batch(
         &mut self,
         target: &Target,

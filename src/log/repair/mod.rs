@@ -36,7 +36,6 @@ use crate::segment::{FileKind, file_name};
 pub(crate) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
 /// More missing offsets than this come from a damaged checkpoint or file name.
 pub(crate) const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
-/// The size of a transaction marker.
 pub(crate) const MARKER_BYTES: u64 = 78;
 
 /// Extends the intact log in `directory` to `end` with empty batches. Blocks.

@@ -253,7 +253,6 @@ impl Surveyor<'_> {
         BatchHeader { partition_leader_epoch, ..header }
     }
 
-    /// Tracks leader epochs and transactions.
     fn track(&mut self, header: &BatchHeader, batch: &[u8]) {
         self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
         self.last_markers.visit(header);

@@ -42,7 +42,6 @@ pub struct CheckpointWork {
     tables: [Table; 2],
 }
 
-/// The runs of a checkpoint that has been written.
 #[derive(Debug)]
 pub struct WrittenRuns {
     runs: [Vec<Arc<Run>>; 2],

@@ -19,10 +19,8 @@ use crate::read::view::LogView;
 /// The records of a batch are looked up this many at a time.
 const CHUNK_RECORDS: usize = 4096;
 
-/// The target of a record that a batch removes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RemovedTarget {
-    /// The topic's default.
     Default,
     Named(String),
     /// The record has not been appended yet.

@@ -18,7 +18,6 @@ use super::{FileKind, LargestTimestamp, Segment};
 
 /// The first preallocation, made once a segment has grown to this size.
 const PREALLOCATE_BYTES_MIN: u64 = 64 << 10;
-/// The largest preallocation step.
 const PREALLOCATE_BYTES_MAX: u64 = 32 << 20;
 /// Space is freed in whole segments, so one is rolled when it has taken the volume's size divided
 /// by this, and at least `VOLUME_SHARE_BYTES_MIN`.
@@ -65,7 +64,6 @@ pub(crate) struct ActiveSegment {
     index_memory: Option<BytePermit>,
 }
 
-/// The initial state of a segment that becomes active.
 #[derive(Debug)]
 pub(crate) struct ActiveState {
     pub(crate) position: u64,
@@ -336,7 +334,6 @@ impl ActiveSegment {
         }
     }
 
-    /// True if enough index entries are pending to write them.
     pub(crate) fn has_many_unsaved_entries(&self) -> bool {
         self.segment.index.counts().offsets - self.saved.offsets >= UNSAVED_ENTRIES_MAX
     }

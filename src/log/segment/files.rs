@@ -15,7 +15,6 @@ use super::findings::Findings;
 use super::index_file::{IndexFile, IndexMaps};
 use super::remote::RemoteFiles;
 
-/// The kinds of files that make up a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     /// The batches.
@@ -114,7 +113,6 @@ static CLEANED: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct OpenFiles {
     /// Changes when the log moves to another log directory.
     directory: Arc<Path>,
-    /// The current suffix of the file names.
     suffix: Suffix,
     is_sealed: bool,
     /// Boxed, so that a closed or remote segment pays for one pointer.
@@ -183,7 +181,6 @@ impl SegmentFiles {
         }
     }
 
-    /// The current path of a file.
     pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
         let opened = self.opened.lock();
         self.path_with(kind, &opened, opened.suffix)
@@ -293,12 +290,10 @@ impl SegmentFiles {
         }
     }
 
-    /// Opens a file for writing, creating it if necessary.
     pub(crate) fn open_or_create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
         self.file_system.open(&self.path(kind), OpenMode::CreateOrKeep)
     }
 
-    /// Creates a file, or truncates an existing one.
     pub(crate) fn create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
         let file = self.file_system.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
         if let Some(slot) = self.opened.lock().slot(kind) {

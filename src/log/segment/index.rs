@@ -16,7 +16,6 @@ use highwater_types::{Offset, Timestamp};
 use super::Access;
 use super::index_file::{IndexFile, read_entry};
 
-/// The number of entries in each index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EntryCounts {
     pub(crate) offsets: usize,
@@ -190,7 +189,6 @@ pub(crate) fn read_index_prefix(file: &dyn File, bytes_max: usize) -> io::Result
     Ok(bytes)
 }
 
-/// Reads entry number `at` of an `.index`.
 pub(crate) fn read_offset_entry(
     file: &dyn File,
     access: Access,
@@ -207,7 +205,6 @@ fn decode_offset_entry(
     OffsetIndex::new(&entry, base_offset).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// Reads entry number `at` of a `.timeindex`.
 pub(crate) fn read_time_entry(
     file: &dyn File,
     base_offset: Offset,

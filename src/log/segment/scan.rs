@@ -130,7 +130,6 @@ impl HeaderScan {
         Self::with_access(Access::Blocking, file, position, end)
     }
 
-    /// As [`HeaderScan::new`], with the given access mode.
     pub(crate) fn with_access(
         access: Access,
         file: Arc<dyn File>,
@@ -275,7 +274,6 @@ fn crc32_append(checksum: u32, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
 /// A larger batch is verified in the file before it is buffered: its length may be what is damaged.
 const UNVERIFIED_BYTES_MAX: usize = 16 << 20;

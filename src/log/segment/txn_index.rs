@@ -30,7 +30,6 @@ pub(crate) struct TxnIndex {
     pub(crate) scan_lock: Mutex<()>,
 }
 
-/// The mutable part of a [`TxnIndex`].
 #[derive(Debug, Default)]
 pub(crate) struct TxnIndexState {
     /// The summary of the file.
@@ -126,7 +125,6 @@ impl Segment {
         self.txn_index().may_have_marker_at(end.plus(-1));
     }
 
-    /// True if it has no usable transaction index.
     pub(crate) fn is_txn_index_unusable(&self) -> bool {
         matches!(self.txn_index().state().trust, Trust::Unusable { .. })
     }
@@ -293,7 +291,6 @@ impl TxnIndexWriter {
         self.opened = None;
     }
 
-    /// Reopens the file if an fsync is pending.
     pub(crate) fn reopen_if_unsynced(&mut self, files: &SegmentFiles) -> io::Result<()> {
         if self.is_unsynced { self.open(files).map(drop) } else { Ok(()) }
     }
@@ -443,12 +440,10 @@ impl OpenTransactions {
         Some(first_offset)
     }
 
-    /// The first offset of the oldest open transaction.
     pub(crate) fn first_offset(&self) -> Option<Offset> {
         self.first_offsets.first().copied()
     }
 
-    /// Iterates over producers and the first offsets of their transactions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
         self.by_producer.iter().map(|(producer, first_offset)| (*producer, *first_offset))
     }

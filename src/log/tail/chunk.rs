@@ -43,7 +43,6 @@ impl Memory {
     /// the smallest chunks hold.
     const ALIGN: usize = 16;
 
-    /// Allocates `capacity` zeroed bytes.
     pub(crate) fn zeroed(capacity: usize) -> Self {
         let layout = Layout::from_size_align(capacity.max(1), Self::ALIGN)
             .expect("chunks are far smaller than the address space");
@@ -80,7 +79,6 @@ impl fmt::Debug for Chunk {
 }
 
 impl Chunk {
-    /// What the writer has published.
     pub(crate) fn published(&self) -> &[u8] {
         let len = self.published.load(Ordering::Acquire);
         // SAFETY: `len` never exceeds the capacity (`ChunkWriter::publish` checks), the bytes are

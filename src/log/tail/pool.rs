@@ -15,7 +15,6 @@ use crate::producer_state::ProducerMemory;
 
 /// The size of a log's first chunk. It is small because most partitions receive few records.
 pub(crate) const CHUNK_BYTES_FIRST: usize = 1 << 10;
-/// The minimum size of later chunks.
 pub(crate) const CHUNK_BYTES_MIN: usize = 16 << 10;
 /// The maximum chunk size, except for a single larger batch.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 20;
@@ -43,7 +42,6 @@ struct FreeChunks {
     bytes: usize,
 }
 
-/// An allocation with its permit.
 struct Allocation {
     memory: Memory,
     _permit: BytePermit,
@@ -81,7 +79,6 @@ impl TailPool {
         self.budget.used_bytes()
     }
 
-    /// Frees all unused chunks.
     pub fn trim(&self) {
         let free = std::mem::take(&mut *self.free.lock());
         drop(free);

@@ -16,7 +16,6 @@ use crate::write::retention::{self, Bounds, SegmentAge};
 pub(super) const BATCH_SEGMENTS_MAX: usize = 32;
 const BATCH_BYTES_MIN: u64 = 64 << 20;
 
-/// The next segments to upload.
 #[derive(Debug, Default)]
 pub struct UploadPlan {
     /// Their numbers in the view.

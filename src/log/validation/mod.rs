@@ -201,7 +201,6 @@ pub enum Admission {
 }
 
 impl ValidatedBatch<'_> {
-    /// Sets the log append time, for a LogAppendTime topic.
     #[must_use]
     pub fn with_log_append_time(mut self, now: Timestamp) -> Self {
         self.header = self.header.with_timestamps(TimestampType::LogAppendTime, now);

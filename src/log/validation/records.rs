@@ -16,7 +16,6 @@ use super::{BatchRejection, BatchRules};
 /// request a thousandfold.
 const ERRORS_LISTED_MAX: usize = 1000;
 
-/// The result of validating all records of a batch.
 #[derive(Debug)]
 pub(super) struct RecordsSummary {
     /// Largest timestamp; −1 if no record has one.

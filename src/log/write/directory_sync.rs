@@ -86,9 +86,7 @@ impl Log {
 pub(crate) struct Unsynced {
     /// The active `.log` has unsynced appends.
     pub(crate) active: bool,
-    /// Other unsynced files.
     pub(crate) files: Vec<Arc<dyn File>>,
-    /// Directories with unsynced entries.
     pub(crate) directories: Vec<PathBuf>,
 }
 

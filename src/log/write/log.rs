@@ -294,7 +294,6 @@ impl Log {
         offset.max(self.log_start_offset).min(self.log_end_offset)
     }
 
-    /// The time of the last write by the producer of the oldest open transaction, if there is one.
     pub fn oldest_transaction_last_write(&self) -> Option<Timestamp> {
         self.producer_state.oldest_transaction_last_write()
     }
@@ -309,7 +308,6 @@ impl Log {
         census.count(&self.producer_state);
     }
 
-    /// Evicts the producers of this log that `eviction` has selected.
     pub fn evict_producers(&mut self, eviction: &mut Eviction) {
         self.producer_state.evict_selected(eviction);
     }
@@ -465,7 +463,6 @@ impl Log {
         Err(io::Error::new(*kind, message.clone()))
     }
 
-    /// Fails the log after a fatal write error.
     pub(crate) fn fail(&mut self, error: io::Error) -> AppendError {
         self.mark_failed(&error);
         AppendError::Io(error)

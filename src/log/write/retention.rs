@@ -114,10 +114,8 @@ pub(crate) fn plan(segments: &[SegmentAge], settings: &TopicSettings, bounds: &B
     count
 }
 
-/// The result of a retention pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// The number of segments removed from the log.
     pub segments: usize,
     /// More segments can be deleted after the next sync.
     pub more_after_sync: bool,

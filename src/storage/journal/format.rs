@@ -46,7 +46,6 @@ pub(super) struct Generation {
     pub(super) salt: u64,
 }
 
-/// The place of a journaled batch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLocation<'a> {
     pub topic_id: TopicId,

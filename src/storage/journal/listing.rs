@@ -67,7 +67,6 @@ impl JournalFiles {
 
 const PREFIX: &str = "highwater-journal-exists.v1.";
 
-/// The record that a journal file exists.
 #[derive(Clone, Debug)]
 pub struct ExistenceMark {
     /// The registration of the broker that created the file.

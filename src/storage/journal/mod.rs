@@ -115,7 +115,6 @@ pub enum CommitError {
     Io(io::Error),
 }
 
-/// What a checkpoint retires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointScope {
     /// Only a file that is sealed.

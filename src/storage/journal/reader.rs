@@ -58,7 +58,6 @@ struct StoredGeneration {
     file: Arc<dyn File>,
 }
 
-/// The place of a batch in the journal.
 #[derive(Clone, Copy, Debug)]
 pub struct JournaledBatch {
     position: u64,

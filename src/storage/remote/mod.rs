@@ -163,12 +163,10 @@ impl RemoteStorage {
         self.binding.as_ref().map_or(Ok(()), Binding::confirm_now)
     }
 
-    /// See `Binding::is_owner`.
     pub fn is_owner(&self) -> bool {
         self.binding.as_ref().is_none_or(Binding::is_owner)
     }
 
-    /// See `Binding::is_superseded`.
     pub fn is_superseded(&self) -> bool {
         self.binding.as_ref().is_some_and(Binding::is_superseded)
     }

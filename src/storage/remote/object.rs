@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use super::cache::{BLOCK_BYTES, Block, BlockCache, is_cache_miss, may_wait};
 use super::objects::StoreError;
 
-/// An object of a known length.
 #[derive(Debug)]
 pub struct RemoteObject {
     pub cache: Arc<BlockCache>,

@@ -45,7 +45,6 @@ pub trait Interruption: Debug + Send + Sync {
     fn is_due(&self) -> bool;
 }
 
-/// A request in progress.
 #[derive(Debug)]
 pub(super) struct Pending<T>(pub(super) Receiver<Result<T, StoreError>>);
 

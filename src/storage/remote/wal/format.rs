@@ -151,7 +151,6 @@ pub(super) fn mark_version(version: u32, out: &mut [u8]) {
     out[MAGIC.len()..][..4].copy_from_slice(&version.to_be_bytes());
 }
 
-/// Returns the number for the header of a log object.
 pub(super) fn encode_confirmed_end(end: u64) -> u64 {
     assert!(end >> NUMBER_BITS == 0, "a log has fewer than 2^56 objects");
     NUMBER_VERSION << NUMBER_BITS | end

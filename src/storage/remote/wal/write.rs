@@ -15,7 +15,6 @@ use crate::remote::{ObjectWriter, RemoteStorage, Store, StoreError, WalStoreSess
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A log object that is being filled.
 #[derive(Debug)]
 pub struct LogObject {
     wal: WalId,
