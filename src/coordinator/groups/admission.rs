@@ -8,32 +8,26 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::classic::{self, responses};
 use super::{
-    GroupCommand, GroupReply, GroupShard, GroupTurn, GroupsHard, HardGroup, consumer, offsets,
-    share, streams,
+    Call, GroupCommand, GroupReply, GroupShard, GroupTurn, GroupsHard, consumer, offsets, share,
+    streams,
 };
 
 pub(super) fn grows(shard: &GroupShard, hard: &GroupsHard, command: &GroupCommand) -> bool {
     use GroupCommand as Command;
     match command {
-        Command::Join(call) => match hard.groups.get(call.request.group_id.as_str()) {
-            Some(HardGroup::Consumer(group)) => {
-                consumer::footprint::join_grows(group, &call.request)
-            }
-            _ => classic::footprint::join_grows(
-                shard.classic.get(call.request.group_id.as_str()),
-                &call.request,
+        Command::Join(Call { request, .. }) => match hard.consumer_group(&request.group_id) {
+            Some(group) => consumer::footprint::join_grows(group, request),
+            None => classic::footprint::join_grows(
+                shard.classic.get(request.group_id.as_str()),
+                request,
             ),
         },
-        Command::Sync(call) => classic::footprint::sync_grows(
-            shard.classic.get(call.request.group_id.as_str()),
-            &call.request,
-        ),
-        Command::ConsumerHeartbeat(call) => match hard.groups.get(call.request.group_id.as_str()) {
-            Some(HardGroup::Consumer(group)) => {
-                consumer::footprint::heartbeat_grows(Some(group), &call.request)
-            }
-            _ => consumer::footprint::heartbeat_grows(None, &call.request),
-        },
+        Command::Sync(Call { request, .. }) => {
+            classic::footprint::sync_grows(shard.classic.get(request.group_id.as_str()), request)
+        }
+        Command::ConsumerHeartbeat(Call { request, .. }) => {
+            consumer::footprint::heartbeat_grows(hard.consumer_group(&request.group_id), request)
+        }
         Command::CommitOffsets(call) => offsets::commit_grows(&hard.offsets, &call.request),
         Command::CommitInTransaction(call) => {
             offsets::transactional_commit_grows(&hard.offsets, &call.request)

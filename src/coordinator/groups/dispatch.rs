@@ -6,8 +6,7 @@ use super::consumer::member::LEAVE_EPOCH;
 use super::idle::with_group;
 use super::{
     Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn,
-    GroupsHard, HardGroup, admin, admission, classic, consumer, migration, offsets, ownership,
-    records,
+    GroupsHard, admin, admission, classic, consumer, migration, offsets, ownership, records,
 };
 use crate::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 
@@ -234,5 +233,5 @@ fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
 }
 
 fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
-    matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
+    turn.hard().consumer_group(group).is_some()
 }

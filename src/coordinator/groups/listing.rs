@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::consumer::group::ConsumerGroup;
 use super::idle::IdleGroup;
-use super::{GroupOverview, GroupShard, GroupsHard, HardGroup, consumer_group};
+use super::{GroupOverview, GroupShard, GroupsHard, HardGroup};
 use crate::GroupId;
 
 /// The type of the group that has a given id.
@@ -56,12 +56,11 @@ impl GroupKind {
         match self {
             Self::Classic => shard.classic.get(group).map_or("Dead", |group| group.state.name()),
             Self::Consumer => {
-                consumer_group(hard, group.as_str()).map_or("Dead", ConsumerGroup::state)
+                hard.consumer_group(group.as_str()).map_or("Dead", ConsumerGroup::state)
             }
-            Self::Streams => hard
-                .streams
-                .get(group.as_str())
-                .map_or("Dead", |streams_group| streams_group.state().name()),
+            Self::Streams => {
+                hard.streams.get(group.as_str()).map_or("Dead", |group| group.state().name())
+            }
             Self::Simple => "Empty",
         }
     }
@@ -70,12 +69,11 @@ impl GroupKind {
         match self {
             Self::Classic => shard.classic.get(group).map_or(0, |group| group.members().len()),
             Self::Consumer => {
-                consumer_group(hard, group.as_str()).map_or(0, |group| group.members().len())
+                hard.consumer_group(group.as_str()).map_or(0, |group| group.members().len())
             }
-            Self::Streams => hard
-                .streams
-                .get(group.as_str())
-                .map_or(0, |streams_group| streams_group.members.len()),
+            Self::Streams => {
+                hard.streams.get(group.as_str()).map_or(0, |group| group.members.len())
+            }
             Self::Simple => 0,
         }
     }
@@ -94,12 +92,12 @@ impl GroupKind {
                 shard.classic.get(group).is_some_and(|group| group.is_subscribed(topic))
             }
             Self::Consumer => {
-                consumer_group(hard, group.as_str()).is_some_and(|group| group.is_subscribed(topic))
+                hard.consumer_group(group.as_str()).is_some_and(|group| group.is_subscribed(topic))
             }
             Self::Streams => hard
                 .streams
                 .get(group.as_str())
-                .is_some_and(|streams_group| streams_group.is_subscribed(topic.as_str())),
+                .is_some_and(|group| group.is_subscribed(topic.as_str())),
             Self::Simple => false,
         }
     }

@@ -63,6 +63,7 @@ use self::classic::group::ClassicGroup;
 use self::classic::records::ClassicGroupValue;
 use self::consumer::epoch::SeenTopics;
 use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
+use self::consumer::member::Member as ConsumerMember;
 use self::consumer::partitions::TopicIdPartition;
 use self::consumer::records::{
     ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, RegularExpressionValue,
@@ -328,7 +329,25 @@ pub enum GroupRecord {
     Streams(StreamsGroupRecord),
 }
 
+impl GroupTurn<'_> {
+    fn consumer_group(&self, id: &GroupId) -> Option<&ConsumerGroup> {
+        self.hard().consumer_group(id.as_str())
+    }
+
+    fn consumer_member(&self, group: &GroupId, id: &MemberId) -> Option<&ConsumerMember> {
+        self.consumer_group(group)?.member(id.as_str())
+    }
+}
+
 impl GroupsHard {
+    /// Finds only a group that is unpacked.
+    pub(crate) fn consumer_group(&self, id: &str) -> Option<&ConsumerGroup> {
+        match self.groups.get(id)? {
+            HardGroup::Consumer(group) => Some(group),
+            HardGroup::Classic(_) => None,
+        }
+    }
+
     /// Inserts or replaces a group.
     pub(crate) fn put(&mut self, id: &GroupId, group: HardGroup) {
         self.groups_bytes += group.bytes();
@@ -364,14 +383,6 @@ impl HardGroup {
             Self::Classic(value) => classic::footprint::record_bytes(value),
             Self::Consumer(group) => group.footprint_bytes(),
         }
-    }
-}
-
-/// Looks up an unpacked consumer group.
-pub(crate) fn consumer_group<'a>(hard: &'a GroupsHard, group: &str) -> Option<&'a ConsumerGroup> {
-    match hard.groups.get(group)? {
-        HardGroup::Consumer(group) => Some(group),
-        HardGroup::Classic(_) => None,
     }
 }
 

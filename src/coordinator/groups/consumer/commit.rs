@@ -11,7 +11,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use super::member::Member;
 use super::partitions::TopicIdPartition;
 use crate::groups::commands::{committed, committed_in_transaction};
-use crate::groups::{Call, GroupTurn, GroupsHard, consumer_group};
+use crate::groups::{Call, GroupTurn, GroupsHard};
 
 /// The first OffsetCommit version that supports member epochs and `STALE_MEMBER_EPOCH`.
 const MEMBER_EPOCHS_SINCE: i16 = 9;
@@ -24,7 +24,7 @@ pub(crate) fn check_commit(
 ) -> Result<(), ErrorCode> {
     let request = &call.request;
     let epoch = request.generation_id_or_member_epoch;
-    let group = consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+    let group = turn.hard().consumer_group(&request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     if epoch < 0 && group.is_empty() {
         return Ok(());
     }
@@ -42,7 +42,7 @@ pub(crate) fn check_commit_in_transaction(
 ) -> Result<(), ErrorCode> {
     let epoch = request.generation_id_or_member_epoch;
     let group =
-        consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
+        turn.hard().consumer_group(&request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
     let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
     if epoch < 0 && group.is_empty() || epoch == -1 && is_anonymous {
         return Ok(());
@@ -89,7 +89,7 @@ pub(crate) fn check_fetch(
     if request.member_id.is_none() && request.member_epoch < 0 {
         return Ok(());
     }
-    let group = consumer_group(hard, &request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+    let group = hard.consumer_group(&request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     let id = request.member_id.as_deref().unwrap_or_default();
     let member = group.member(id).ok_or(ErrorCode::UnknownMemberId)?;
     if request.member_epoch == member.current.epoch {

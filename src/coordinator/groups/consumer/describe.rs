@@ -12,7 +12,7 @@ use super::group::ConsumerGroup;
 use super::member::Member;
 use super::partitions::TopicIdPartition;
 use crate::groups::commands::text;
-use crate::groups::{GroupShard, GroupTurn, check_response_size, consumer_group};
+use crate::groups::{GroupShard, GroupTurn, check_response_size};
 use crate::{GroupId, InstanceId, MemberId};
 
 /// The `memberType` of a member of the classic protocol.
@@ -24,7 +24,7 @@ const CONSUMER: i8 = 1;
 pub(crate) fn describe(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
     let response = DescribedGroup::default()
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
-    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
+    let Some(group) = turn.consumer_group(id) else { return response };
     if let Err(error) = check_response_size(turn, id.as_str(), response_bytes(turn.image, group)) {
         return response.with_error_code(error.number());
     }

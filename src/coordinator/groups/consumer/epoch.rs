@@ -15,7 +15,7 @@ use super::records::{ConsumerGroupValue, RegularExpressionValue};
 use super::soft_state;
 use crate::GroupId;
 use crate::groups::interest::Interest;
-use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup, consumer_group};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup};
 use crate::pattern::{WorkBudget, topics_matching};
 
 /// When to bump the group epoch.
@@ -35,7 +35,7 @@ impl Bump {
 
 /// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
 pub(super) fn refresh(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
-    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let Some(group) = turn.consumer_group(id) else { return };
     let topics = || group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
     let leaders =
         Locality::of(turn.image, group).map(|racks| metadata_hash::of_leaders(&racks, topics()));
@@ -67,8 +67,8 @@ pub(super) fn resolve_patterns(
     let mut changed = false;
     let mut budget = WorkBudget::for_patterns(patterns.len());
     for expression in patterns {
-        let resolved = consumer_group(turn.hard(), id.as_str())
-            .and_then(|group| group.resolved_patterns.get(&expression));
+        let resolved =
+            turn.consumer_group(id).and_then(|group| group.resolved_patterns.get(&expression));
         let previous = resolved.map_or(&[][..], |resolved| &resolved.topics);
         let checked =
             shard.consumer_topics.checked_pattern.take_if(|checked| checked.0 == expression);

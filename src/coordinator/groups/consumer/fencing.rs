@@ -8,7 +8,7 @@ use super::member::{CurrentAssignment, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartitions};
 use super::records::{TargetAssignmentValue, TargetMemberValue};
 use super::timers;
-use crate::groups::{GroupRecord, GroupShard, GroupTurn, consumer_group};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Removes members and bumps the group epoch. Callers use `migration::remove_members`, which first
@@ -46,7 +46,7 @@ pub(super) fn write_member_tombstones(
 
 /// The distinct regular expressions that `members` subscribe to.
 fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<String> {
-    let Some(group) = consumer_group(turn.hard(), group.as_str()) else { return Vec::new() };
+    let Some(group) = turn.consumer_group(group) else { return Vec::new() };
     let members = members.iter().filter_map(|id| group.member(id.as_str()));
     let mut patterns: Vec<_> =
         members.filter_map(|member| member.pattern().map(str::to_owned)).collect();
@@ -62,7 +62,7 @@ pub(super) fn delete_unused_patterns(
     patterns: Vec<String>,
 ) {
     for expression in patterns {
-        let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+        let Some(state) = turn.consumer_group(group) else { return };
         if state.pattern_subscribers(&expression) == 0 {
             let group = group.clone();
             turn.write(GroupRecord::RegularExpression { group, expression, value: None });
@@ -73,7 +73,7 @@ pub(super) fn delete_unused_patterns(
 /// Completes the target assignment of an empty group, so that the next member does not wait for the
 /// assignment interval.
 fn finish_assignment_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
-    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+    let Some(state) = turn.consumer_group(group) else { return };
     if state.is_empty() {
         let value = TargetAssignmentValue {
             assignment_epoch: state.epoch,
@@ -86,9 +86,7 @@ fn finish_assignment_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
 /// Keeps the member's assignment until its session expires. Its pending revocations count as
 /// complete.
 pub(super) fn leave_temporarily(turn: &mut GroupTurn<'_>, group: &GroupId, id: &MemberId) {
-    let state =
-        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
-    let Some(member) = state else { return };
+    let Some(member) = turn.consumer_member(group, id) else { return };
     let mut current = member.current.clone();
     current.epoch = STATIC_LEAVE_EPOCH;
     current.pending_revocation = AssignedPartitions::new();
@@ -101,7 +99,7 @@ pub(super) fn leave_temporarily(turn: &mut GroupTurn<'_>, group: &GroupId, id: &
 /// Replaces the member `old` with the joining member `new`, which inherits its subscription, target
 /// assignment and partitions.
 pub(crate) fn replace(turn: &mut GroupTurn<'_>, group: &GroupId, old: &MemberId, new: &MemberId) {
-    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+    let Some(state) = turn.consumer_group(group) else { return };
     let Some(member) = state.member(old.as_str()).cloned() else { return };
     let topic_partitions = partitions::target_to_record(state.target_of(old.as_str()));
     write_member_tombstones(turn, group, old);

@@ -13,7 +13,7 @@ use super::admission::{self, AdmittedMember, Caller, HeartbeatError};
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
 use super::{fencing, reconciliation, subscription, target_assignment, timeouts_of, timers};
-use crate::groups::{Call, GroupShard, GroupTurn, consumer_group};
+use crate::groups::{Call, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 type Request = ConsumerGroupHeartbeatRequest;
@@ -44,7 +44,7 @@ pub(crate) fn join_or_stay(
     caller: &Caller<'_>,
 ) -> Result<Response, HeartbeatError> {
     let group = caller.group;
-    let existing = consumer_group(turn.hard(), group.as_str());
+    let existing = turn.consumer_group(group);
     let admitted = admission::admit(&shard.settings, existing, caller)?;
     if let AdmittedMember::Replaces { old, new } = &admitted {
         fencing::replace(turn, group, old, new);
@@ -73,7 +73,7 @@ pub(crate) fn check_pattern(
     if caller.request.subscribed_topic_regex.is_none() {
         return Ok(());
     }
-    let existing = consumer_group(turn.hard(), caller.group.as_str());
+    let existing = turn.consumer_group(caller.group);
     match existing {
         Some(_) => drop(admission::admit(&shard.settings, existing, caller)?),
         None if caller.request.member_epoch == JOIN_EPOCH => {}
@@ -97,9 +97,7 @@ fn heartbeat_response(
     include_assignment: bool,
 ) -> Response {
     let response = Response::default().with_member_id(Some(StrBytes::from_string(id.to_string())));
-    let member =
-        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
-    let Some(member) = member else { return response };
+    let Some(member) = turn.consumer_member(group, id) else { return response };
     let assignment = include_assignment.then(|| assignment(&member.current.assigned));
     response.with_member_epoch(member.current.epoch).with_assignment(assignment)
 }
@@ -122,7 +120,8 @@ pub(crate) fn leave(
     caller: &Caller<'_>,
 ) -> Result<Option<MemberId>, HeartbeatError> {
     let request = caller.request;
-    let group = consumer_group(turn.hard(), caller.group.as_str())
+    let group = turn
+        .consumer_group(caller.group)
         .ok_or_else(|| HeartbeatError::UnknownGroup(caller.group.clone()))?;
     let (id, _) = admission::leaving_member(group, caller)?;
     let id = id.clone();

@@ -31,7 +31,7 @@ use highwater_types::error_code::ErrorCode;
 
 use self::group::ConsumerSoftState;
 use self::timers::GroupTimeouts;
-use super::{GroupShard, GroupTurn, consumer_group};
+use super::{GroupShard, GroupTurn};
 use crate::GroupId;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
@@ -51,7 +51,7 @@ pub(super) fn delete(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Result<(), ErrorCode> {
-    let state = consumer_group(turn.hard(), group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
+    let state = turn.consumer_group(group).ok_or(ErrorCode::GroupIdNotFound)?;
     if !state.is_empty() {
         return Err(ErrorCode::NonEmptyGroup);
     }

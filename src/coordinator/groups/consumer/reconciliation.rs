@@ -20,7 +20,7 @@ use super::partitions::{
 };
 use super::subscription::SubscriptionChange;
 use super::timers;
-use crate::groups::{GroupRecord, GroupTurn, consumer_group};
+use crate::groups::{GroupRecord, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Advances the member as far as possible, and returns true if its assigned partitions changed.
@@ -32,7 +32,7 @@ pub(crate) fn reconcile(
     reported: impl FnOnce() -> Option<Vec<TopicIdPartition>>,
     subscribed: SubscriptionChange,
 ) -> bool {
-    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let Some(state) = turn.consumer_group(group) else { return false };
     let Some(member) = state.member(id.as_str()) else { return false };
     let subscription_changed = subscribed == SubscriptionChange::Changed;
     if member.current.is_reconciled_to(state.target.epoch) && !subscription_changed {

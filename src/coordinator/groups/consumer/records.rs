@@ -17,7 +17,7 @@ use super::group::{ConsumerGroup, TargetAssignment};
 use super::member::CurrentAssignment;
 use super::partitions;
 use crate::groups::record_codec::{RecordValue, ValidNames};
-use crate::groups::{GroupRecord, GroupTurn, GroupsHard, HardGroup, consumer_group};
+use crate::groups::{GroupRecord, GroupTurn, GroupsHard, HardGroup};
 use crate::{GroupId, InstanceId, MemberId};
 
 wire_structs! {
@@ -141,13 +141,14 @@ pub(crate) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
     let Some((group, is_tombstone)) = group_of(record) else { return };
     hard.unpack(group);
     if let GroupRecord::ConsumerGroup { value: None, .. } = record {
-        if matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
+        if hard.consumer_group(group.as_str()).is_some() {
             hard.remove(group);
         }
         return;
     }
-    if !is_tombstone {
-        ensure_consumer_group(hard, group);
+    if !is_tombstone && hard.consumer_group(group.as_str()).is_none() {
+        // The first record creates the group, and replaces a classic group with the same id.
+        hard.put(group, HardGroup::Consumer(Box::new(ConsumerGroup::new())));
     }
     hard.update_consumer_group(group, |group| apply_to_group(group, record));
 }
@@ -167,13 +168,6 @@ fn group_of(record: &GroupRecord) -> Option<(&GroupId, bool)> {
         GroupRecord::TargetMember { group, value, .. } => Some((group, value.is_none())),
         GroupRecord::CurrentAssignment { group, value, .. } => Some((group, value.is_none())),
         GroupRecord::RegularExpression { group, value, .. } => Some((group, value.is_none())),
-    }
-}
-
-/// Creates the consumer group on its first record, replacing a classic group with the same id.
-fn ensure_consumer_group(hard: &mut GroupsHard, group: &GroupId) {
-    if !matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
-        hard.put(group, HardGroup::Consumer(Box::new(ConsumerGroup::new())));
     }
 }
 
@@ -222,7 +216,7 @@ fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
 
 /// Writes a tombstone for every record of the group, in Kafka's order.
 pub(crate) fn write_tombstones(turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let Some(group) = turn.consumer_group(id) else { return };
     let members: Vec<MemberId> = group.members().map(|(id, _)| id.clone()).collect();
     let patterns: Vec<String> = group.resolved_patterns.keys().cloned().collect();
     for member in &members {

@@ -10,7 +10,7 @@ use super::group::ConsumerGroup;
 use super::member::{empty_subscription, pattern as pattern_of};
 use super::records::ConsumerMemberValue;
 use super::{fencing, soft_state, timers};
-use crate::groups::{Call, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, consumer_group};
+use crate::groups::{Call, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard};
 use crate::pattern::{WorkBudget, topics_matching};
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -33,7 +33,7 @@ pub(crate) fn may_match_patterns(
     pattern: Option<&str>,
     now: Timestamp,
 ) -> bool {
-    let group = consumer_group(hard, group);
+    let group = hard.consumer_group(group);
     let is_known = |pattern: &str| {
         group.is_some_and(|group| {
             group.pattern_subscribers(pattern) > 0 && group.resolved_patterns.contains_key(pattern)
@@ -45,8 +45,7 @@ pub(crate) fn may_match_patterns(
 
 /// True if topics have changed since the regular expressions of the group were resolved.
 pub(crate) fn has_outdated_patterns(shard: &GroupShard, hard: &GroupsHard, group: &str) -> bool {
-    let last =
-        consumer_group(hard, group).and_then(|group| group.resolved_patterns.values().next());
+    let last = hard.consumer_group(group).and_then(|group| group.resolved_patterns.values().next());
     last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
 }
 
@@ -55,7 +54,7 @@ pub(crate) fn has_outdated_patterns(shard: &GroupShard, hard: &GroupsHard, group
 pub(crate) fn match_new_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
     if shard.settings.starts_new_partitions
         && has_outdated_patterns(shard, turn.hard(), id.as_str())
-        && let Some(group) = consumer_group(turn.hard(), id.as_str())
+        && let Some(group) = turn.consumer_group(id)
     {
         let patterns = group.patterns().map(str::to_owned).collect();
         epoch::resolve_patterns(shard, turn, id, patterns);
@@ -90,8 +89,7 @@ pub(super) fn update(
     admitted: &AdmittedMember,
     call: &Call<ConsumerGroupHeartbeatRequest>,
 ) -> SubscriptionChange {
-    let known = consumer_group(turn.hard(), group.as_str());
-    let before = known.and_then(|group| group.member(admitted.id().as_str()));
+    let before = turn.consumer_member(group, admitted.id());
     let is_known = before.is_some();
     let before = before.map(|member| &member.subscription);
     if before.is_some_and(|before| is_unchanged(before, call)) {
@@ -165,7 +163,7 @@ fn switch_pattern(
     new: Option<String>,
 ) {
     fencing::delete_unused_patterns(turn, group, old.into_iter().collect());
-    let known = consumer_group(turn.hard(), group.as_str());
+    let known = turn.consumer_group(group);
     let is_unresolved =
         |pattern: &String| known.is_none_or(|group| !group.resolved_patterns.contains_key(pattern));
     let unresolved = new.into_iter().filter(is_unresolved).collect();
@@ -186,7 +184,7 @@ fn refresh_if_due(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId
 
 /// All regular expressions of the group, if they are due for a refresh.
 fn patterns_due(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
-    let group = consumer_group(turn.hard(), id.as_str())?;
+    let group = turn.consumer_group(id)?;
     let is_due = are_patterns_due(shard, group, turn.now.wall);
     is_due.then(|| group.patterns().map(str::to_owned).collect())
 }
@@ -208,7 +206,7 @@ fn are_patterns_due(shard: &GroupShard, group: &ConsumerGroup, now: Timestamp) -
 /// The assignor for the next target assignment.
 fn preferred_assignor(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> Option<String> {
     let known = &shard.settings.consumer_assignors;
-    let group = consumer_group(turn.hard(), group.as_str());
+    let group = turn.consumer_group(group);
     let preferred = group.and_then(|group| group.preferred_assignor(known));
     preferred.or(known.first().map(String::as_str)).map(str::to_owned)
 }

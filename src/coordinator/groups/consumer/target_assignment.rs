@@ -10,14 +10,14 @@ use super::metadata_hash::Locality;
 use super::partitions::{self, Target};
 use super::records::{TargetAssignmentValue, TargetMemberValue};
 use super::timers;
-use crate::groups::{GroupRecord, GroupSettings, GroupShard, GroupTurn, consumer_group};
+use crate::groups::{GroupRecord, GroupSettings, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Computes the target assignment for the group epoch. It is postponed to a later heartbeat if the
 /// assignment interval has not passed, or if it has more partitions and the memory pool is full.
 /// Members keep reconciling to the previous target meanwhile.
 pub(crate) fn update(shard: &GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let Some(group) = turn.consumer_group(id) else { return };
     if group.target.epoch >= group.epoch {
         return;
     }

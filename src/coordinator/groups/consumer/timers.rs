@@ -8,9 +8,7 @@ use highwater_metadata::{ConfigResource, Image};
 
 use super::member::MemberState;
 use super::timeouts_of;
-use crate::groups::{
-    ConsumerTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn, HardGroup, consumer_group,
-};
+use crate::groups::{ConsumerTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn, HardGroup};
 use crate::{GroupId, MemberId};
 
 /// The member to fence because `timer` has expired, if it is still in the group and still late.
@@ -23,12 +21,11 @@ pub(crate) fn timed_out_member(
         ConsumerTimer::Session(id) | ConsumerTimer::Join(id) | ConsumerTimer::Sync(id) => id,
         ConsumerTimer::Rebalance(id) => must_revoke(turn, group, &id).then_some(id)?,
     };
-    consumer_group(turn.hard(), group.as_str())?.member(id.as_str()).is_some().then_some(id)
+    turn.consumer_member(group, &id).is_some().then_some(id)
 }
 
 fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
-    let state = consumer_group(turn.hard(), group.as_str());
-    state.and_then(|group| group.member(id.as_str())).is_some_and(|member| {
+    turn.consumer_member(group, id).is_some_and(|member| {
         member.current.state == MemberState::UnrevokedPartitions
             && !member.has_left_temporarily()
             && !member.is_classic()
@@ -38,8 +35,7 @@ fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
 /// Starts the timers after a load. Every member gets a full session timeout.
 pub(super) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     for (group, id) in all_members(turn) {
-        let Some(state) = consumer_group(turn.hard(), group.as_str()) else { continue };
-        let Some(member) = state.member(id.as_str()) else { continue };
+        let Some(member) = turn.consumer_member(&group, &id) else { continue };
         let session_ms = match &member.subscription.classic {
             Some(classic) => classic.session_timeout_ms,
             None => timeouts_of(shard, turn, &group).session_timeout_ms,

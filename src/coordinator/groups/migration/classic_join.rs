@@ -21,9 +21,7 @@ use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::{self, ClassicMemberMetadata, ConsumerMemberValue};
 use crate::groups::consumer::subscription::{self, MemberUpdate};
 use crate::groups::consumer::{fencing, reconciliation, target_assignment, timers};
-use crate::groups::{
-    Call, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration, consumer_group,
-};
+use crate::groups::{Call, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration};
 use crate::machine::Token;
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -49,8 +47,7 @@ pub(crate) fn join(
     token: Token,
 ) {
     let group = GroupId::new(&call.request.group_id);
-    let is_empty = consumer_group(turn.hard(), group.as_str()).is_none_or(ConsumerGroup::is_empty);
-    if is_empty {
+    if turn.consumer_group(&group).is_none_or(ConsumerGroup::is_empty) {
         delete_empty_group(shard, turn, &group, &call.request);
         return classic::join(shard, turn, call, token);
     }
@@ -94,8 +91,7 @@ fn check(
         return Err(JoinError { member, error: ErrorCode::InvalidSessionTimeout });
     }
     // Kafka throws these errors as exceptions, so its response has no member id.
-    let group = consumer_group(turn.hard(), id.as_str())
-        .ok_or_else(|| join_error(ErrorCode::UnknownMemberId))?;
+    let group = turn.consumer_group(id).ok_or_else(|| join_error(ErrorCode::UnknownMemberId))?;
     if settings.consumer_migration == Migration::Disabled
         || !supports_common_protocol(group, request)
     {
@@ -178,8 +174,7 @@ fn admit(
     if let AdmittedMember::Replaces { old, new } = &joining.admitted_member {
         fencing::replace(turn, group, old, new);
     }
-    let known =
-        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
+    let known = turn.consumer_member(group, id);
     let is_known = known.is_some();
     let before = known.map_or_else(empty_subscription, |member| member.subscription.clone());
     let after = updated_metadata(&before, call, &joining.subscription);
@@ -207,8 +202,7 @@ fn admit(
 
 /// True if the target assignment is up to date with the group epoch.
 fn has_target(turn: &GroupTurn<'_>, group: &GroupId) -> bool {
-    let known = consumer_group(turn.hard(), group.as_str());
-    known.is_some_and(|group| group.target.epoch >= group.epoch)
+    turn.consumer_group(group).is_some_and(|group| group.target.epoch >= group.epoch)
 }
 
 /// The member's metadata, updated from the request.
@@ -267,9 +261,7 @@ fn join_response(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGr
     let response = JoinGroupResponse::default()
         .with_member_id(text(id.as_str()))
         .with_protocol_type(Some(StrBytes::from_static_str(PROTOCOL_TYPE)));
-    let known =
-        consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
-    let Some(member) = known else { return response };
+    let Some(member) = turn.consumer_member(group, id) else { return response };
     let protocols =
         member.subscription.classic.iter().flat_map(|classic| &classic.supported_protocols);
     response

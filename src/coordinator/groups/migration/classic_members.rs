@@ -15,7 +15,7 @@ use crate::groups::consumer::member::{Member, MemberState, MemberWithId};
 use crate::groups::consumer::partitions::{TopicIdPartition, contains};
 use crate::groups::consumer::records::ClassicMemberMetadata;
 use crate::groups::consumer::timers;
-use crate::groups::{Call, GroupReply, GroupShard, GroupTurn, consumer_group};
+use crate::groups::{Call, GroupReply, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Handles SyncGroup: returns the assignment that the member's last join produced.
@@ -39,7 +39,7 @@ fn sync_response(
     id: &GroupId,
     request: &SyncGroupRequest,
 ) -> Result<(MemberId, i32, SyncGroupResponse), ErrorCode> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
+    let group = turn.consumer_group(id).ok_or(ErrorCode::UnknownMemberId)?;
     let instance = request.group_instance_id.as_deref();
     let (name, member) = find(group, &request.member_id, instance)?;
     let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
@@ -94,7 +94,7 @@ fn validate_heartbeat(
     id: &GroupId,
     request: &HeartbeatRequest,
 ) -> Result<(MemberId, i32, bool), ErrorCode> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
+    let group = turn.consumer_group(id).ok_or(ErrorCode::UnknownMemberId)?;
     let (name, member) = find(group, &request.member_id, request.group_instance_id.as_deref())?;
     let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
     if request.generation_id != member.current.epoch {
@@ -118,7 +118,7 @@ fn awaits_unreleased_partitions(group: &ConsumerGroup, id: &MemberId, member: &M
 /// Starts the rebalance timeout when a member first gets `REBALANCE_IN_PROGRESS`.
 fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: ErrorCode) {
     if error == ErrorCode::RebalanceInProgress
-        && let Some(known) = consumer_group(turn.hard(), group.as_str())
+        && let Some(known) = turn.consumer_group(group)
         && let Some((id, member)) = known.member_with_id(member)
     {
         let id = id.clone();
@@ -164,7 +164,7 @@ fn leaving_member(
     id: &GroupId,
     identity: &MemberIdentity,
 ) -> Result<MemberId, ErrorCode> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
+    let group = turn.consumer_group(id).ok_or(ErrorCode::UnknownMemberId)?;
     let instance = identity.group_instance_id.as_deref();
     let found = match instance.and_then(|instance| group.static_member(instance)) {
         // An admin client sends only the instance id.

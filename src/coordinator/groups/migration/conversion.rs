@@ -19,7 +19,7 @@ use crate::groups::consumer::records::{
     TargetMemberValue,
 };
 use crate::groups::consumer::{fencing, metadata_hash, subscription, timers};
-use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn, HardGroup, consumer_group};
+use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it
@@ -32,7 +32,7 @@ pub(crate) fn upgrade_if_classic(
 ) -> Result<(), HeartbeatError> {
     let id = caller.group;
     let is_join = caller.request.member_epoch == JOIN_EPOCH;
-    if matches!(turn.hard().groups.get(id), Some(HardGroup::Consumer(_))) {
+    if turn.consumer_group(id).is_some() {
         return Ok(());
     }
     match shard.classic.get(id) {
@@ -177,8 +177,7 @@ fn write_upgraded(
             value: Some(member.subscription.clone()),
         });
     }
-    let topics =
-        consumer_group(turn.hard(), id.as_str()).into_iter().flat_map(|group| group.topics());
+    let topics = turn.consumer_group(id).into_iter().flat_map(|group| group.topics());
     let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
     let metadata_hash = metadata_hash::of_group(turn.image, topics);
     let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
@@ -244,7 +243,7 @@ pub(super) fn join_triggers_downgrade(
     group: &GroupId,
     admitted: &AdmittedMember,
 ) -> bool {
-    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let Some(state) = turn.consumer_group(group) else { return false };
     let before = match admitted {
         AdmittedMember::Replaces { old, .. } => old,
         AdmittedMember::Existing(id) => id,
@@ -263,7 +262,7 @@ fn can_downgrade(
     except: &[MemberId],
     leaving: usize,
 ) -> bool {
-    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let Some(state) = turn.consumer_group(group) else { return false };
     let others_are_classic =
         state.members().all(|(id, member)| member.is_classic() || except.contains(id));
     let staying = state.members().len().saturating_sub(leaving);
@@ -283,7 +282,7 @@ pub(super) fn downgrade(
     leaving: &[MemberId],
     must_rebalance: bool,
 ) {
-    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let Some(group) = turn.consumer_group(id) else { return };
     let generation = group.epoch;
     let all: Vec<_> = group.members().map(|(member, _)| member.clone()).collect();
     let staying = group.members().filter(|(member, _)| !leaving.contains(member));

@@ -21,7 +21,7 @@ use crate::{GroupId, MemberId};
 /// Bumps the group epoch if the members, the subscribed topics or the assignable partitions have
 /// changed. Returns true if it did.
 pub(super) fn refresh_epoch(turn: &mut GroupTurn<'_>, id: &GroupId, members_changed: bool) -> bool {
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return false };
+    let Some(group) = turn.share_group(id) else { return false };
     let hash = metadata_hash::of_group(turn.image, group.subscribed_topics(turn.image).into_iter());
     let has_changed = members_changed
         || hash != group.metadata.metadata_hash
@@ -53,7 +53,7 @@ pub(super) fn update_target(
     id: &GroupId,
     interval_ms: i32,
 ) -> Option<i32> {
-    let group = turn.hard().share.get(id.as_str()).filter(|group| group.needs_assignment())?;
+    let group = turn.share_group(id).filter(|group| group.needs_assignment())?;
     if let Some(left_ms) = interval_left_ms(turn, group, interval_ms) {
         return Some(left_ms);
     }
@@ -132,7 +132,7 @@ pub(super) fn reconcile(
     member: &MemberId,
     epoch_was_bumped: bool,
 ) -> bool {
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return false };
+    let Some(group) = turn.share_group(id) else { return false };
     let current = group.current_of(member);
     let member_epoch = group.target_epoch.assignment_epoch;
     let has_new_epoch = current.epoch != member_epoch;

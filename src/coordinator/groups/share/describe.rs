@@ -23,7 +23,7 @@ const RESPONSE_BYTES_PER_STATE_BYTE: usize = 2;
 
 /// The caller sets the group id.
 pub(super) fn describe(turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
-    let Some(group) = turn.hard().share.get(id.as_str()) else {
+    let Some(group) = turn.share_group(id) else {
         return ShareGroupError::UnknownGroup(id.clone()).described_group();
     };
     let bytes = group.bytes() * RESPONSE_BYTES_PER_STATE_BYTE;

@@ -89,7 +89,7 @@ fn join_or_stay(
     call: &Call<Request>,
 ) -> Result<Response, ShareGroupError> {
     let settings = shard.settings_of(turn, id);
-    admit(turn.hard().share.get(id.as_str()), id, &call.request, settings.members_max)?;
+    admit(turn.share_group(id), id, &call.request, settings.members_max)?;
     let resubscribed = update_member(turn, id, member, call);
     let needs_refresh = resubscribed || !shard.activity(id).is_refreshed;
     let bumped = needs_refresh && assignment::refresh_epoch(turn, id, resubscribed);
@@ -103,8 +103,7 @@ fn join_or_stay(
     }
     renew_session(shard, turn, id, member.clone());
 
-    let group =
-        turn.hard().share.get(id.as_str()).expect("the member's record has created the group");
+    let group = turn.share_group(id).expect("the member's record has created the group");
     let activity = shard.activity(id);
     let awaits_state = !activity.operations.is_idle()
         && (!activity.is_refreshed || !group.partitions.initializing.is_empty());
@@ -154,7 +153,7 @@ fn update_member(
     member: &MemberId,
     Call { client, request, .. }: &Call<Request>,
 ) -> bool {
-    let known = turn.hard().share.get(id.as_str()).and_then(|group| group.members.get(member));
+    let known = turn.share_group(id).and_then(|group| group.members.get(member));
     let rack = request.rack_id.as_deref().or_else(|| known?.rack_id.as_deref());
     let topics = request.subscribed_topic_names.as_ref().map(|names| {
         // No topic can have an invalid name.
@@ -208,7 +207,7 @@ fn leave(
     id: &GroupId,
     member: &MemberId,
 ) -> Result<Response, ShareGroupError> {
-    let group = turn.hard().share.get(id.as_str());
+    let group = turn.share_group(id);
     if !group.ok_or_else(|| ShareGroupError::UnknownGroup(id.clone()))?.members.contains_key(member)
     {
         return Err(ShareGroupError::UnknownMember {
@@ -228,8 +227,7 @@ pub(super) fn remove_member(turn: &mut GroupTurn<'_>, id: &GroupId, member: &Mem
     write(turn, id, ShareGroupEntry::Target(member.clone(), None));
     write(turn, id, ShareGroupEntry::Member(member.clone(), None));
     assignment::refresh_epoch(turn, id, true);
-    if let Some(group) = turn.hard().share.get(id.as_str()).filter(|group| group.members.is_empty())
-    {
+    if let Some(group) = turn.share_group(id).filter(|group| group.members.is_empty()) {
         // Without a timestamp, the next member is assigned its partitions without a delay.
         let value = TargetAssignmentValue {
             assignment_epoch: group.metadata.epoch,

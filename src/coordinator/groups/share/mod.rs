@@ -27,6 +27,7 @@ use highwater_observe::info;
 use highwater_types::TopicId;
 
 use self::commands::Administration;
+use self::group::ShareGroup;
 use self::operations::OperationQueue;
 use self::records::{ShareGroupEntry, ShareGroupRecord};
 pub use super::consumer::partitions::TopicIdPartition;
@@ -158,8 +159,7 @@ impl ShareGroups {
         self.removed_topics = Arc::clone(&turn.image.removed_topics);
         state_partitions::forget_deleted_topics(self, turn);
         for id in turn.hard().share.ids_where(|group| group.needs_resuming()) {
-            let members =
-                turn.hard().share.get(id.as_str()).map(|group| group.members.keys().cloned());
+            let members = turn.share_group(&id).map(|group| group.members.keys().cloned());
             let members: Vec<_> = members.into_iter().flatten().collect();
             for member in members {
                 heartbeat::renew_session(self, turn, &id, member);
@@ -186,7 +186,7 @@ impl ShareGroups {
 
     pub(super) fn is_slow(&self, hard: &ShareGroupsHard, command: &ShareGroupCommand) -> bool {
         let id = command.group_id();
-        let group = hard.get(command.group_id());
+        let group = hard.get(id);
         let is_large = group.is_some_and(|group| {
             group.bytes() >= SLOW_GROUP_BYTES
                 || group.partitions.initialized.count() >= SLOW_PARTITIONS
@@ -216,4 +216,10 @@ pub(super) fn grows(hard: &ShareGroupsHard, command: &ShareGroupCommand) -> bool
 
 fn write(turn: &mut GroupTurn<'_>, group: &GroupId, entry: ShareGroupEntry) {
     turn.write(GroupRecord::Share(ShareGroupRecord { group: group.clone(), entry }));
+}
+
+impl GroupTurn<'_> {
+    fn share_group(&self, id: &GroupId) -> Option<&ShareGroup> {
+        self.hard().share.get(id.as_str())
+    }
 }

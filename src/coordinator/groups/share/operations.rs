@@ -100,7 +100,7 @@ pub(super) fn initialize_subscribed(
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
 ) -> bool {
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return true };
+    let Some(group) = turn.share_group(id) else { return true };
     let known = &group.partitions;
     let subscribed =
         group.subscribed_topics(turn.image).into_iter().flat_map(|topic| partitions_of(topic));
@@ -129,13 +129,12 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut GroupTurn<'_>, id: &Gr
     if queue.running.is_some() || turn.has_timer(&GroupTimer::ShareRetry(id.clone())) {
         return;
     }
-    if turn.hard().share.get(id.as_str()).is_some_and(|group| !group.partitions.deleting.is_empty())
-    {
+    if turn.share_group(id).is_some_and(|group| !group.partitions.deleting.is_empty()) {
         let changes = deletions(turn, id);
         return start(queue, turn, id, changes, Purpose::ResumeDeletion);
     }
     while let Some(mut request) = queue.queued.pop_front() {
-        let before = turn.hard().share.get(id.as_str()).map(|group| group.partitions.clone());
+        let before = turn.share_group(id).map(|group| group.partitions.clone());
         match begin(turn, id, &mut request.administration) {
             Ok(changes) if changes.is_empty() => {
                 let reply = finish(turn, id, request.administration);
@@ -148,7 +147,7 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut GroupTurn<'_>, id: &Gr
             Err(error) => turn.respond(request.token, request.administration.failure(error)),
         }
     }
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
+    let Some(group) = turn.share_group(id) else { return };
     let mut missing = group.partitions.initializing.clone();
     if !queue.is_verified && !group.members.is_empty() {
         missing.extend(group.partitions.initialized.iter());
@@ -172,8 +171,7 @@ fn start(
 ) {
     assert!(queue.running.is_none(), "a group runs one operation at a time");
     let operation = turn.new_id();
-    let state_epoch =
-        turn.hard().share.get(id.as_str()).map_or(FIRST_EPOCH, |group| group.metadata).epoch;
+    let state_epoch = turn.share_group(id).map_or(FIRST_EPOCH, |group| group.metadata).epoch;
     let changes = StateChanges { group: id.clone(), operation, state_epoch, changes };
     turn.emit(GroupEffect::ChangeShareState(changes));
     queue.running = Some(Running { operation, purpose });
@@ -185,7 +183,7 @@ fn begin(
     id: &GroupId,
     request: &mut Administration,
 ) -> Result<Changes, ShareGroupError> {
-    let group = turn.hard().share.get(id.as_str());
+    let group = turn.share_group(id);
     if group.is_some_and(|group| !group.members.is_empty()) {
         return Err(ShareGroupError::NotEmpty);
     }
@@ -225,8 +223,7 @@ fn begin(
 
 /// The record names only the topics that are being deleted, so this covers all their partitions.
 fn deletions(turn: &GroupTurn<'_>, id: &GroupId) -> Changes {
-    let deleting =
-        turn.hard().share.get(id.as_str()).into_iter().flat_map(|group| &group.partitions.deleting);
+    let deleting = turn.share_group(id).into_iter().flat_map(|group| &group.partitions.deleting);
     let topics = deleting.filter_map(|topic| turn.image.topic_by_id(*topic));
     topics.flat_map(|topic| partitions_of(topic)).map(|at| (at, StateChange::Delete)).collect()
 }
@@ -309,7 +306,7 @@ fn finish(turn: &mut GroupTurn<'_>, id: &GroupId, request: Administration) -> Gr
 
 /// Deletes a group whose state is gone, unless a member has joined meanwhile.
 fn delete_group(turn: &mut GroupTurn<'_>, id: &GroupId) -> GroupReply {
-    if turn.hard().share.get(id.as_str()).is_some_and(|group| !group.members.is_empty()) {
+    if turn.share_group(id).is_some_and(|group| !group.members.is_empty()) {
         state_partitions::update(turn, id, |partitions| partitions.deleting.clear());
         return Administration::DeleteGroup.failure(ShareGroupError::NotEmpty);
     }

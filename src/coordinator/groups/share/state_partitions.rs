@@ -155,7 +155,7 @@ pub(super) fn update(
     id: &GroupId,
     change: impl FnOnce(&mut StatePartitions),
 ) {
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
+    let Some(group) = turn.share_group(id) else { return };
     let mut partitions = group.partitions.clone();
     change(&mut partitions);
     let StatePartitions { awaited, initialized, .. } = &mut partitions;
@@ -171,7 +171,7 @@ pub(super) fn update(
 
 /// Records the subscribed topics that do not exist yet.
 pub(super) fn await_missing_topics(turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let Some(group) = turn.hard().share.get(id.as_str()) else { return };
+    let Some(group) = turn.share_group(id) else { return };
     let subscribed = group.members.values().flat_map(|member| &member.subscribed_topic_names);
     let missing = subscribed.filter(|name| turn.image.topic(name.as_str()).is_none());
     let missing: BTreeSet<_> = missing.cloned().collect();

@@ -20,7 +20,7 @@ pub(super) fn describe(
     turn: &GroupTurn<'_>,
     id: &GroupId,
 ) -> DescribedGroup {
-    let Some(group) = turn.hard().streams.get(id.as_str()) else {
+    let Some(group) = turn.streams_group(id) else {
         return failed(&HeartbeatError::UnknownGroup(id.clone()));
     };
     let activity = shard.active.get(id);

@@ -54,7 +54,7 @@ pub(super) fn check(
         Some(resolved) => Arc::clone(&resolved.settings),
         None => Arc::new(shard.settings.resolve(turn.image, id.as_str())),
     };
-    let group = turn.hard().streams.get(id.as_str());
+    let group = turn.streams_group(id);
     let owned = admission::owned_tasks(request);
     let replaced = match (group, request.member_epoch) {
         (None, JOIN_EPOCH) => None,
@@ -104,7 +104,7 @@ pub(super) fn apply(
     let member = MemberId::new(&call.request.member_id);
     let activity =
         shard.active.entry(id.clone()).or_insert_with(|| Activity::new(&shard.footprint));
-    if turn.hard().streams.get(id.as_str()).is_none_or(|group| group.members.is_empty()) {
+    if turn.streams_group(id).is_none_or(|group| group.members.is_empty()) {
         let delay_ms = resolved.settings.initial_rebalance_delay_ms.unsigned_abs();
         activity.delayed_until = turn.now.monotonic + Duration::from_millis(delay_ms.into());
     }
@@ -171,7 +171,7 @@ fn serves_queries(member: &Member) -> bool {
 }
 
 fn group_of<'a>(turn: &'a GroupTurn<'_>, id: &GroupId) -> &'a StreamsGroup {
-    turn.hard().streams.get(id.as_str()).expect("the member's record has created the group")
+    turn.streams_group(id).expect("the member's record has created the group")
 }
 
 /// Bumps the group epoch if anything that the assignment depends on has changed.

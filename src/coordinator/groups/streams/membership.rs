@@ -25,7 +25,7 @@ pub(super) fn update(
 ) -> bool {
     let member = MemberId::new(&call.request.member_id);
     let displaces_another = replaced.is_some_and(|old| replace(activity, turn, id, old, &member));
-    let known = turn.hard().streams.get(id.as_str()).and_then(|group| group.members.get(&member));
+    let known = turn.streams_group(id).and_then(|group| group.members.get(&member));
     let known = known.map(|known| &known.metadata);
     let updated = updated_metadata(known.cloned().unwrap_or_default(), call);
     if known == Some(&updated) {
@@ -90,7 +90,7 @@ fn replace(
     old: &MemberId,
     new: &MemberId,
 ) -> bool {
-    let Some(group) = turn.hard().streams.get(id.as_str()) else { return false };
+    let Some(group) = turn.streams_group(id) else { return false };
     let displaces_another = old != new && group.members.contains_key(new);
     let member = group.members[old].clone();
     let target = group.target_of(old).to_lists();
@@ -110,7 +110,7 @@ pub(super) fn leave(
     id: &GroupId,
     request: &HeartbeatRequest,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
-    let group = turn.hard().streams.get(id.as_str());
+    let group = turn.streams_group(id);
     let group = group.ok_or_else(|| HeartbeatError::UnknownGroup(id.clone()))?;
     let member = MemberId::new(&request.member_id);
     // As in Kafka, the request counts even if its sender has already been removed or fenced.
@@ -150,7 +150,7 @@ pub(super) fn remove(
     id: &GroupId,
     member: &MemberId,
 ) {
-    let Some(group) = turn.hard().streams.get(id.as_str()) else { return };
+    let Some(group) = turn.streams_group(id) else { return };
     let Some(known) = group.members.get(member) else { return };
     let is_last = group.members.len() == 1;
     let epoch = group.metadata.epoch.saturating_add(1);

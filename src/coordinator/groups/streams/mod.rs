@@ -149,9 +149,7 @@ impl StreamsGroups {
 
     /// Gives every member of a loaded group a full session timeout.
     fn resume(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) {
-        let Some(group) =
-            turn.hard().streams.get(id.as_str()).filter(|group| !group.members.is_empty())
-        else {
+        let Some(group) = turn.streams_group(id).filter(|group| !group.members.is_empty()) else {
             return;
         };
         let session_ms = self.settings.resolve(turn.image, id.as_str()).session_timeout_ms;
@@ -257,7 +255,7 @@ pub(super) fn grows(hard: &StreamsGroupsHard, command: &StreamsCommand) -> bool 
 
 /// Deletes a group that has no members, but not its offsets.
 pub(super) fn delete(turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let group = turn.hard().streams.get(id.as_str());
+    let group = turn.streams_group(id);
     assert!(group.is_none_or(|group| group.members.is_empty()), "{id:?} still has members");
     write(turn, id, StreamsEntry::TargetEpoch(None));
     write(turn, id, StreamsEntry::Epoch(None));
@@ -266,4 +264,10 @@ pub(super) fn delete(turn: &mut GroupTurn<'_>, id: &GroupId) {
 
 fn write(turn: &mut GroupTurn<'_>, group: &GroupId, entry: StreamsEntry) {
     turn.write(GroupRecord::Streams(StreamsGroupRecord { group: group.clone(), entry }));
+}
+
+impl GroupTurn<'_> {
+    fn streams_group(&self, id: &GroupId) -> Option<&StreamsGroup> {
+        self.hard().streams.get(id.as_str())
+    }
 }
