@@ -45,10 +45,11 @@ impl Machine for GroupShard {
                     classic::expired(shard, turn, &group, timer);
                 });
             }
-            GroupTimer::Consumer(group, timer) => {
+            GroupTimer::Consumer(group, member, timer) => {
                 with_group(self, turn, group.as_str(), |shard, turn| {
-                    let member = consumer::timers::timed_out_member(turn, &group, timer);
-                    migration::remove_members(shard, turn, &group, member.as_slice());
+                    if consumer::timers::is_late(turn, &group, &member, timer) {
+                        migration::remove_members(shard, turn, &group, &[member]);
+                    }
                 });
             }
             GroupTimer::ShareSession(group, member) => self.share.expire(turn, &group, &member),

@@ -5,7 +5,7 @@ use crate::{GroupId, MemberId};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupTimer {
     Classic(GroupId, ClassicTimer),
-    Consumer(GroupId, ConsumerTimer),
+    Consumer(GroupId, MemberId, ConsumerTimer),
     /// The session timeout of a member of a share group.
     ShareSession(GroupId, MemberId),
     /// The end of the backoff after a failed change of share state.
@@ -34,14 +34,20 @@ pub enum ClassicTimer {
     Sync,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConsumerTimer {
     /// The session timeout of a member.
-    Session(MemberId),
+    Session,
     /// The time that a member has to revoke its partitions.
-    Rebalance(MemberId),
+    Rebalance,
     /// The time that a classic member has to rejoin.
-    Join(MemberId),
+    Join,
     /// The time that a classic member has to send SyncGroup.
-    Sync(MemberId),
+    Sync,
+}
+
+impl ConsumerTimer {
+    pub(super) fn of(self, group: &GroupId, member: &MemberId) -> GroupTimer {
+        GroupTimer::Consumer(group.clone(), member.clone(), self)
+    }
 }

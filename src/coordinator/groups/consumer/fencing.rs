@@ -1,14 +1,12 @@
 //! Removes members that left the group or timed out. A static member (KIP-345) can leave
 //! temporarily, and rejoin with its assignment under a new member id.
 
-use highwater_types::Timestamp;
-
 use super::epoch::{self, Bump};
 use super::member::{CurrentAssignment, STATIC_LEAVE_EPOCH};
-use super::partitions::{self, AssignedPartitions};
-use super::records::{TargetAssignmentValue, TargetMemberValue};
+use super::partitions::AssignedPartitions;
+use super::records::{TargetAssignmentValue, write_current, write_member, write_target};
 use super::timers;
-use crate::groups::{GroupRecord, GroupShard, GroupTurn};
+use crate::groups::{ConsumerTimer, GroupRecord, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Removes members and bumps the group epoch. Callers use `migration::remove_members`, which first
@@ -21,27 +19,19 @@ pub(crate) fn remove(
 ) {
     let patterns = patterns(turn, group, members);
     for member in members {
-        write_member_tombstones(turn, group, member);
-        timers::stop(turn, group, member);
+        delete_member(turn, group, member);
     }
     delete_unused_patterns(turn, group, patterns);
     epoch::refresh(shard, turn, group, Bump::Always);
     finish_assignment_if_empty(turn, group);
 }
 
-/// Writes the tombstones of a member, in the order that replay requires.
-pub(super) fn write_member_tombstones(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-) {
-    let of = || (group.clone(), member.clone());
-    let (group, member) = of();
-    turn.write(GroupRecord::CurrentAssignment { group, member, value: None });
-    let (group, member) = of();
-    turn.write(GroupRecord::TargetMember { group, member, value: None });
-    let (group, member) = of();
-    turn.write(GroupRecord::ConsumerMember { group, member, value: None });
+/// Writes the tombstones of a member, in the order that replay requires, and stops its timers.
+fn delete_member(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
+    write_current(turn, group, member, None);
+    write_target(turn, group, member, None);
+    write_member(turn, group, member, None);
+    timers::stop(turn, group, member);
 }
 
 /// The distinct regular expressions that `members` subscribe to.
@@ -75,10 +65,7 @@ pub(super) fn delete_unused_patterns(
 fn finish_assignment_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
     let Some(state) = turn.consumer_group(group) else { return };
     if state.is_empty() {
-        let value = TargetAssignmentValue {
-            assignment_epoch: state.epoch,
-            assignment_timestamp: Timestamp::new(0),
-        };
+        let value = TargetAssignmentValue::untimed(state.epoch);
         turn.write(GroupRecord::TargetAssignment { group: group.clone(), value: Some(value) });
     }
 }
@@ -92,8 +79,8 @@ pub(super) fn leave_temporarily(turn: &mut GroupTurn<'_>, group: &GroupId, id: &
     current.pending_revocation = AssignedPartitions::new();
     // Reset the assignment epochs, so that no commit of the rejoining member is stale.
     current.assigned.iter_mut().for_each(|held| held.assignment_epoch = 0);
-    write_current(turn, group, id, &current);
-    timers::stop_rebalance(turn, group, id);
+    write_current(turn, group, id, Some(&current));
+    turn.cancel_timer(&ConsumerTimer::Rebalance.of(group, id));
 }
 
 /// Replaces the member `old` with the joining member `new`, which inherits its subscription, target
@@ -101,36 +88,10 @@ pub(super) fn leave_temporarily(turn: &mut GroupTurn<'_>, group: &GroupId, id: &
 pub(crate) fn replace(turn: &mut GroupTurn<'_>, group: &GroupId, old: &MemberId, new: &MemberId) {
     let Some(state) = turn.consumer_group(group) else { return };
     let Some(member) = state.member(old.as_str()).cloned() else { return };
-    let topic_partitions = partitions::target_to_record(state.target_of(old.as_str()));
-    write_member_tombstones(turn, group, old);
-    timers::stop(turn, group, old);
-    turn.write(GroupRecord::ConsumerMember {
-        group: group.clone(),
-        member: new.clone(),
-        value: Some(member.subscription),
-    });
-    turn.write(GroupRecord::TargetMember {
-        group: group.clone(),
-        member: new.clone(),
-        value: Some(TargetMemberValue { topic_partitions }),
-    });
-    write_current(
-        turn,
-        group,
-        new,
-        &CurrentAssignment { epoch: 0, previous_epoch: 0, ..member.current },
-    );
-}
-
-fn write_current(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    id: &MemberId,
-    current: &CurrentAssignment,
-) {
-    turn.write(GroupRecord::CurrentAssignment {
-        group: group.clone(),
-        member: id.clone(),
-        value: Some(current.to_record()),
-    });
+    let target = state.target_of(old.as_str()).to_vec();
+    let current = CurrentAssignment { epoch: 0, previous_epoch: 0, ..member.current };
+    delete_member(turn, group, old);
+    write_member(turn, group, new, Some(member.subscription));
+    write_target(turn, group, new, Some(&target));
+    write_current(turn, group, new, Some(&current));
 }

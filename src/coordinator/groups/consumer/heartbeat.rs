@@ -12,8 +12,9 @@ use uuid::Uuid as WireUuid;
 use super::admission::{self, AdmittedMember, Caller, HeartbeatError};
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
-use super::{fencing, reconciliation, subscription, target_assignment, timeouts_of, timers};
-use crate::groups::{Call, GroupShard, GroupTurn};
+use super::timers::GroupTimeouts;
+use super::{fencing, reconciliation, subscription, target_assignment};
+use crate::groups::{Call, ConsumerTimer, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 type Request = ConsumerGroupHeartbeatRequest;
@@ -55,8 +56,8 @@ pub(crate) fn join_or_stay(
     let owned = caller.request.topic_partitions.as_deref();
     let reported = || owned.map(|owned| partitions::owned_partitions(owned).collect());
     let moved = reconciliation::reconcile(turn, group, member, reported, subscribed);
-    let limits = timeouts_of(shard, turn, group);
-    timers::start_session(turn, group, member, limits.session_timeout_ms);
+    let limits = GroupTimeouts::of(&shard.settings, turn.image, group);
+    turn.set_timer(ConsumerTimer::Session.of(group, member), limits.session_timeout_ms.into());
     let include_assignment =
         moved || caller.request.member_epoch == JOIN_EPOCH || is_full_request(caller.request);
     Ok(heartbeat_response(turn, group, member, include_assignment)

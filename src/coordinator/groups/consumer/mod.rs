@@ -30,7 +30,6 @@ pub(super) mod timers;
 use highwater_types::error_code::ErrorCode;
 
 use self::group::ConsumerSoftState;
-use self::timers::GroupTimeouts;
 use super::{GroupShard, GroupTurn};
 use crate::GroupId;
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
@@ -55,18 +54,10 @@ pub(super) fn delete(
     if !state.is_empty() {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    records::write_tombstones(turn, group);
-    shard.consumer.remove(group);
+    records::delete_group(shard, turn, group);
     Ok(())
 }
 
 fn soft_state<'a>(shard: &'a mut GroupShard, group: &GroupId) -> &'a mut ConsumerSoftState {
-    if !shard.consumer.contains_key(group) {
-        shard.consumer.insert(group.clone(), ConsumerSoftState::default());
-    }
-    shard.consumer.get_mut(group).expect("inserted above")
-}
-
-fn timeouts_of(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> GroupTimeouts {
-    GroupTimeouts::of(&shard.settings, turn.image, group.as_str())
+    shard.consumer.entry(group.clone()).or_default()
 }

@@ -18,9 +18,9 @@ use super::member::{CurrentAssignment, Member, MemberState};
 use super::partitions::{
     AssignedPartition, AssignedPartitions, PartitionOwners, TopicIdPartition, contains, topics,
 };
+use super::records::write_current;
 use super::subscription::SubscriptionChange;
-use super::timers;
-use crate::groups::{GroupRecord, GroupTurn};
+use crate::groups::{ConsumerTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Advances the member as far as possible, and returns true if its assigned partitions changed.
@@ -53,9 +53,15 @@ pub(crate) fn reconcile(
     let assignment_changed = next.assigned != member.current.assigned;
     let rebalance_timeout_ms =
         (!member.is_classic()).then_some(member.subscription.rebalance_timeout_ms);
-    write(turn, group, id, &next);
+    write_current(turn, group, id, Some(&next));
+    // Classic members have their own timers.
     if let Some(timeout_ms) = rebalance_timeout_ms {
-        update_rebalance_timer(turn, group, id, &next, timeout_ms);
+        let timer = ConsumerTimer::Rebalance.of(group, id);
+        if next.state == MemberState::UnrevokedPartitions {
+            turn.set_timer(timer, timeout_ms.into());
+        } else {
+            turn.cancel_timer(&timer);
+        }
     }
     assignment_changed
 }
@@ -65,30 +71,6 @@ fn subscribed_ids(image: &Image, group: &ConsumerGroup, member: &Member) -> Vec<
     let mut ids: Vec<_> = group.subscription(member).filter_map(id).collect();
     ids.sort_unstable();
     ids
-}
-
-fn write(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId, next: &CurrentAssignment) {
-    turn.write(GroupRecord::CurrentAssignment {
-        group: group.clone(),
-        member: member.clone(),
-        value: Some(next.to_record()),
-    });
-}
-
-/// Runs the rebalance timeout while the member has partitions to revoke. Classic members have their
-/// own timers.
-fn update_rebalance_timer(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-    next: &CurrentAssignment,
-    timeout_ms: i32,
-) {
-    if next.state == MemberState::UnrevokedPartitions {
-        timers::start_rebalance(turn, group, member, timeout_ms);
-    } else {
-        timers::stop_rebalance(turn, group, member);
-    }
 }
 
 /// The inputs of a reconciliation step other than the member.

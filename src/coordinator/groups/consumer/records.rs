@@ -13,11 +13,11 @@ use bytes::Bytes;
 use highwater_types::wire::{Encoding, StructReader, StructWriter, Wire, WireError, wire_structs};
 use highwater_types::{PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::group::{ConsumerGroup, TargetAssignment};
+use super::group::ConsumerGroup;
 use super::member::CurrentAssignment;
-use super::partitions;
+use super::partitions::{self, TopicIdPartition};
 use crate::groups::record_codec::{RecordValue, ValidNames};
-use crate::groups::{GroupRecord, GroupTurn, GroupsHard, HardGroup};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
 use crate::{GroupId, InstanceId, MemberId};
 
 wire_structs! {
@@ -105,6 +105,27 @@ impl RecordValue for TargetMemberValue {}
 impl RecordValue for CurrentAssignmentValue {}
 impl RecordValue for RegularExpressionValue {}
 
+impl TargetAssignmentValue {
+    /// Without a timestamp, the assignment interval does not delay the next assignment.
+    pub(crate) const fn untimed(assignment_epoch: i32) -> Self {
+        Self { assignment_epoch, assignment_timestamp: Timestamp::new(0) }
+    }
+
+    /// The rest of the assignment interval, unless it has passed. After the clock was set back, the
+    /// assignment is in the future and delays nothing.
+    pub(crate) fn interval_left_ms(&self, now: Timestamp, interval_ms: i32) -> Option<i32> {
+        let age_ms =
+            i32::try_from(now.get().saturating_sub(self.assignment_timestamp.get())).ok()?;
+        (0..interval_ms).contains(&age_ms).then(|| interval_ms - age_ms)
+    }
+}
+
+impl TargetMemberValue {
+    pub(crate) fn of(target: &[TopicIdPartition]) -> Self {
+        Self { topic_partitions: partitions::target_to_record(target) }
+    }
+}
+
 /// In a tagged field, a nullable struct is preceded by a varint that is 0 for null.
 struct TaggedNullable;
 
@@ -191,11 +212,9 @@ fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
             None => group.remove_member(member),
         },
         GroupRecord::TargetAssignment { value, .. } => {
-            let (epoch, timestamp) = value.as_ref().map_or((-1, Timestamp::new(0)), |value| {
-                (value.assignment_epoch, value.assignment_timestamp)
-            });
-            let members = std::mem::take(&mut group.target.members);
-            group.target = TargetAssignment { epoch, timestamp, members };
+            let value = value.clone().unwrap_or(TargetAssignmentValue::untimed(-1));
+            group.target.epoch = value.assignment_epoch;
+            group.target.timestamp = value.assignment_timestamp;
         }
         GroupRecord::TargetMember { member, value, .. } => {
             let topics = value.as_ref().map(|value| &value.topic_partitions);
@@ -215,25 +234,47 @@ fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
 }
 
 /// Writes a tombstone for every record of the group, in Kafka's order.
-pub(crate) fn write_tombstones(turn: &mut GroupTurn<'_>, id: &GroupId) {
+pub(crate) fn delete_group(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
+    shard.consumer.remove(id);
     let Some(group) = turn.consumer_group(id) else { return };
     let members: Vec<MemberId> = group.members().map(|(id, _)| id.clone()).collect();
     let patterns: Vec<String> = group.resolved_patterns.keys().cloned().collect();
-    for member in &members {
-        let member = member.clone();
-        turn.write(GroupRecord::CurrentAssignment { group: id.clone(), member, value: None });
-    }
-    for member in &members {
-        let member = member.clone();
-        turn.write(GroupRecord::TargetMember { group: id.clone(), member, value: None });
-    }
+    members.iter().for_each(|member| write_current(turn, id, member, None));
+    members.iter().for_each(|member| write_target(turn, id, member, None));
     turn.write(GroupRecord::TargetAssignment { group: id.clone(), value: None });
-    for member in members {
-        turn.write(GroupRecord::ConsumerMember { group: id.clone(), member, value: None });
-    }
+    members.iter().for_each(|member| write_member(turn, id, member, None));
     for expression in patterns {
         turn.write(GroupRecord::RegularExpression { group: id.clone(), expression, value: None });
     }
     turn.write(GroupRecord::ConsumerGroupPartitions { group: id.clone(), is_tombstone: true });
     turn.write(GroupRecord::ConsumerGroup { group: id.clone(), value: None });
+}
+
+pub(crate) fn write_member(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    value: Option<ConsumerMemberValue>,
+) {
+    turn.write(GroupRecord::ConsumerMember { group: group.clone(), member: id.clone(), value });
+}
+
+pub(crate) fn write_target(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    target: Option<&[TopicIdPartition]>,
+) {
+    let value = target.map(TargetMemberValue::of);
+    turn.write(GroupRecord::TargetMember { group: group.clone(), member: id.clone(), value });
+}
+
+pub(crate) fn write_current(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    current: Option<&CurrentAssignment>,
+) {
+    let value = current.map(CurrentAssignment::to_record);
+    turn.write(GroupRecord::CurrentAssignment { group: group.clone(), member: id.clone(), value });
 }

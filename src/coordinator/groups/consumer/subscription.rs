@@ -8,9 +8,9 @@ use super::admission::{AdmittedMember, HeartbeatError};
 use super::epoch::{self, Bump};
 use super::group::ConsumerGroup;
 use super::member::{empty_subscription, pattern as pattern_of};
-use super::records::ConsumerMemberValue;
-use super::{fencing, soft_state, timers};
-use crate::groups::{Call, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard};
+use super::records::{ConsumerMemberValue, write_member};
+use super::{fencing, soft_state};
+use crate::groups::{Call, Client, ConsumerTimer, GroupShard, GroupTurn, GroupsHard};
 use crate::pattern::{WorkBudget, topics_matching};
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -126,15 +126,11 @@ pub(crate) fn apply_update(
     let old_pattern = pattern_of(&before).map(str::to_owned);
     let new_pattern = pattern_of(&after).map(str::to_owned);
     if before.classic.is_some() && after.classic.is_none() {
-        timers::stop_join(turn, group, member);
-        timers::stop_sync(turn, group, member);
+        turn.cancel_timer(&ConsumerTimer::Join.of(group, member));
+        turn.cancel_timer(&ConsumerTimer::Sync.of(group, member));
     }
     if !is_known || before != after {
-        turn.write(GroupRecord::ConsumerMember {
-            group: group.clone(),
-            member: member.clone(),
-            value: Some(after),
-        });
+        write_member(turn, group, member, Some(after));
     }
     let pattern_changed = old_pattern != new_pattern;
     if pattern_changed {

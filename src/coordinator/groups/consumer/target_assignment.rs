@@ -7,8 +7,8 @@ use highwater_types::TopicName;
 use super::assignor::{self, AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions};
 use super::group::ConsumerGroup;
 use super::metadata_hash::Locality;
-use super::partitions::{self, Target};
-use super::records::{TargetAssignmentValue, TargetMemberValue};
+use super::partitions::Target;
+use super::records::{TargetAssignmentValue, write_target};
 use super::timers;
 use crate::groups::{GroupRecord, GroupSettings, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
@@ -30,8 +30,7 @@ pub(crate) fn update(shard: &GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId)
     }
     let epoch = group.epoch;
     for (member, target) in changed_targets(&shard.settings, turn.image, group) {
-        let value = TargetMemberValue { topic_partitions: partitions::target_to_record(&target) };
-        turn.write(GroupRecord::TargetMember { group: id.clone(), member, value: Some(value) });
+        write_target(turn, id, &member, Some(&target));
     }
     let value =
         TargetAssignmentValue { assignment_epoch: epoch, assignment_timestamp: turn.now.wall };

@@ -6,126 +6,52 @@ use std::collections::BTreeMap;
 use highwater_config::trim_value;
 use highwater_metadata::{ConfigResource, Image};
 
-use super::member::MemberState;
-use super::timeouts_of;
-use crate::groups::{ConsumerTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn, HardGroup};
+use super::member::{Member, MemberState};
+use crate::groups::{ConsumerTimer, GroupSettings, GroupShard, GroupTurn, HardGroup};
 use crate::{GroupId, MemberId};
 
-/// The member to fence because `timer` has expired, if it is still in the group and still late.
-pub(crate) fn timed_out_member(
+/// True if the member whose `timer` has expired is still in the group, and must be fenced.
+pub(crate) fn is_late(
     turn: &GroupTurn<'_>,
     group: &GroupId,
+    id: &MemberId,
     timer: ConsumerTimer,
-) -> Option<MemberId> {
-    let id = match timer {
-        ConsumerTimer::Session(id) | ConsumerTimer::Join(id) | ConsumerTimer::Sync(id) => id,
-        ConsumerTimer::Rebalance(id) => must_revoke(turn, group, &id).then_some(id)?,
-    };
-    turn.consumer_member(group, &id).is_some().then_some(id)
+) -> bool {
+    turn.consumer_member(group, id)
+        .is_some_and(|member| timer != ConsumerTimer::Rebalance || must_revoke(member))
 }
 
-fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
-    turn.consumer_member(group, id).is_some_and(|member| {
-        member.current.state == MemberState::UnrevokedPartitions
-            && !member.has_left_temporarily()
-            && !member.is_classic()
-    })
+fn must_revoke(member: &Member) -> bool {
+    member.current.state == MemberState::UnrevokedPartitions
+        && !member.has_left_temporarily()
+        && !member.is_classic()
 }
 
 /// Starts the timers after a load. Every member gets a full session timeout.
-pub(super) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
-    for (group, id) in all_members(turn) {
-        let Some(member) = turn.consumer_member(&group, &id) else { continue };
-        let session_ms = match &member.subscription.classic {
-            Some(classic) => classic.session_timeout_ms,
-            None => timeouts_of(shard, turn, &group).session_timeout_ms,
-        };
-        let rebalance_ms = member.subscription.rebalance_timeout_ms;
-        start_session(turn, &group, &id, session_ms);
-        if must_revoke(turn, &group, &id) {
-            start_rebalance(turn, &group, &id, rebalance_ms);
+pub(super) fn loaded(shard: &GroupShard, turn: &mut GroupTurn<'_>) {
+    let mut timers = Vec::new();
+    for (group, state) in &turn.hard().groups {
+        let HardGroup::Consumer(state) = state else { continue };
+        for (id, member) in state.members() {
+            let session_ms = match &member.subscription.classic {
+                Some(classic) => classic.session_timeout_ms,
+                None => GroupTimeouts::of(&shard.settings, turn.image, group).session_timeout_ms,
+            };
+            timers.push((ConsumerTimer::Session.of(group, id), session_ms));
+            if must_revoke(member) {
+                let rebalance_ms = member.subscription.rebalance_timeout_ms;
+                timers.push((ConsumerTimer::Rebalance.of(group, id), rebalance_ms));
+            }
         }
     }
-}
-
-fn all_members(turn: &GroupTurn<'_>) -> Vec<(GroupId, MemberId)> {
-    let members = |(id, group): (&GroupId, &HardGroup)| match group {
-        HardGroup::Consumer(group) => {
-            group.members().map(|(member, _)| (id.clone(), member.clone())).collect::<Vec<_>>()
-        }
-        HardGroup::Classic(_) => Vec::new(),
-    };
-    turn.hard().groups.iter().flat_map(members).collect()
-}
-
-pub(crate) fn start_session(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-    timeout_ms: i32,
-) {
-    let timer = GroupTimer::Consumer(group.clone(), ConsumerTimer::Session(member.clone()));
-    turn.set_timer(timer, i64::from(timeout_ms));
-}
-
-pub(super) fn start_rebalance(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-    timeout_ms: i32,
-) {
-    let timer = GroupTimer::Consumer(group.clone(), ConsumerTimer::Rebalance(member.clone()));
-    turn.set_timer(timer, i64::from(timeout_ms));
-}
-
-pub(super) fn stop_rebalance(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
-    turn.cancel_timer(&GroupTimer::Consumer(
-        group.clone(),
-        ConsumerTimer::Rebalance(member.clone()),
-    ));
-}
-
-/// Starts the timeout within which a classic member must rejoin, unless it is already running.
-pub(crate) fn ensure_join_timer(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-    timeout_ms: i32,
-) {
-    let timer = GroupTimer::Consumer(group.clone(), ConsumerTimer::Join(member.clone()));
-    if !turn.has_timer(&timer) {
-        turn.set_timer(timer, i64::from(timeout_ms));
-    }
-}
-
-pub(crate) fn stop_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
-    turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Join(member.clone())));
-}
-
-/// Starts the timeout within which a classic member must send SyncGroup after joining.
-pub(crate) fn start_sync(
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    member: &MemberId,
-    timeout_ms: i32,
-) {
-    let timer = GroupTimer::Consumer(group.clone(), ConsumerTimer::Sync(member.clone()));
-    turn.set_timer(timer, i64::from(timeout_ms));
-}
-
-pub(crate) fn stop_sync(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
-    turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Sync(member.clone())));
+    timers.into_iter().for_each(|(timer, delay_ms)| turn.set_timer(timer, delay_ms.into()));
 }
 
 /// Cancels all timers of a member.
 pub(crate) fn stop(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
-    for timer in [
-        ConsumerTimer::Session(member.clone()),
-        ConsumerTimer::Rebalance(member.clone()),
-        ConsumerTimer::Join(member.clone()),
-        ConsumerTimer::Sync(member.clone()),
-    ] {
-        turn.cancel_timer(&GroupTimer::Consumer(group.clone(), timer));
+    use ConsumerTimer::{Join, Rebalance, Session, Sync};
+    for timer in [Session, Rebalance, Join, Sync] {
+        turn.cancel_timer(&timer.of(group, member));
     }
 }
 
@@ -137,8 +63,8 @@ pub(super) struct GroupTimeouts {
 }
 
 impl GroupTimeouts {
-    pub(super) fn of(settings: &GroupSettings, image: &Image, group: &str) -> Self {
-        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+    pub(super) fn of(settings: &GroupSettings, image: &Image, group: &GroupId) -> Self {
+        let overrides = image.overrides(&ConfigResource::Group(group.to_string()));
         let session = number(&overrides, "consumer.session.timeout.ms");
         let heartbeat = number(&overrides, "consumer.heartbeat.interval.ms");
         Self {

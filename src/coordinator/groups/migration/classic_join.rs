@@ -20,8 +20,10 @@ use crate::groups::consumer::member::empty_subscription;
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::{self, ClassicMemberMetadata, ConsumerMemberValue};
 use crate::groups::consumer::subscription::{self, MemberUpdate};
-use crate::groups::consumer::{fencing, reconciliation, target_assignment, timers};
-use crate::groups::{Call, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration};
+use crate::groups::consumer::{fencing, reconciliation, target_assignment};
+use crate::groups::{
+    Call, ConsumerTimer, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration,
+};
 use crate::machine::Token;
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -66,8 +68,7 @@ fn delete_empty_group(
     request: &JoinGroupRequest,
 ) {
     if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
-        records::write_tombstones(turn, group);
-        shard.consumer.remove(group);
+        records::delete_group(shard, turn, group);
     }
 }
 
@@ -193,9 +194,12 @@ fn admit(
     if becomes_classic {
         conversion::downgrade(shard, turn, group, &[], !has_target);
     } else {
-        timers::stop_join(turn, group, id);
-        timers::start_session(turn, group, id, call.request.session_timeout_ms);
-        timers::start_sync(turn, group, id, rebalance_timeout_ms(call));
+        turn.cancel_timer(&ConsumerTimer::Join.of(group, id));
+        turn.set_timer(
+            ConsumerTimer::Session.of(group, id),
+            call.request.session_timeout_ms.into(),
+        );
+        turn.set_timer(ConsumerTimer::Sync.of(group, id), rebalance_timeout_ms(call).into());
     }
     response
 }

@@ -14,8 +14,7 @@ use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::{Member, MemberState, MemberWithId};
 use crate::groups::consumer::partitions::{TopicIdPartition, contains};
 use crate::groups::consumer::records::ClassicMemberMetadata;
-use crate::groups::consumer::timers;
-use crate::groups::{Call, GroupReply, GroupShard, GroupTurn};
+use crate::groups::{Call, ConsumerTimer, GroupReply, GroupShard, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// Handles SyncGroup: returns the assignment that the member's last join produced.
@@ -23,8 +22,8 @@ pub(crate) fn sync(turn: &mut GroupTurn<'_>, call: &Call<SyncGroupRequest>) -> G
     let group = GroupId::new(&call.request.group_id);
     match sync_response(turn, &group, &call.request) {
         Ok((member, session_timeout_ms, response)) => {
-            timers::stop_sync(turn, &group, &member);
-            timers::start_session(turn, &group, &member, session_timeout_ms);
+            turn.cancel_timer(&ConsumerTimer::Sync.of(&group, &member));
+            turn.set_timer(ConsumerTimer::Session.of(&group, &member), session_timeout_ms.into());
             GroupReply::Sync(response)
         }
         Err(error) => {
@@ -77,7 +76,7 @@ pub(crate) fn heartbeat(turn: &mut GroupTurn<'_>, call: &Call<HeartbeatRequest>)
     let group = GroupId::new(&request.group_id);
     let validate_heartbeat = validate_heartbeat(turn, &group, request);
     let outcome = validate_heartbeat.and_then(|(member, session_timeout_ms, must_join)| {
-        timers::start_session(turn, &group, &member, session_timeout_ms);
+        turn.set_timer(ConsumerTimer::Session.of(&group, &member), session_timeout_ms.into());
         if must_join { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     });
     if let Err(error) = outcome {
@@ -121,9 +120,11 @@ fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: E
         && let Some(known) = turn.consumer_group(group)
         && let Some((id, member)) = known.member_with_id(member)
     {
-        let id = id.clone();
+        let timer = ConsumerTimer::Join.of(group, id);
         let timeout_ms = member.subscription.rebalance_timeout_ms;
-        timers::ensure_join_timer(turn, group, &id, timeout_ms);
+        if !turn.has_timer(&timer) {
+            turn.set_timer(timer, timeout_ms.into());
+        }
     }
 }
 

@@ -2,24 +2,20 @@
 //! joins, and downgrades it when the last one is gone.
 
 use highwater_metadata::Image;
-use highwater_types::Timestamp;
 
-use crate::groups::classic;
 use crate::groups::classic::consumer_protocol::{self, Malformed, member_assignment};
 use crate::groups::classic::group::ClassicGroup;
 use crate::groups::classic::member::{Member as ClassicMember, Protocols};
 use crate::groups::consumer::admission::{AdmittedMember, Caller, HeartbeatError};
 use crate::groups::consumer::group::ConsumerGroup;
-use crate::groups::consumer::member::{CurrentAssignment, JOIN_EPOCH, MemberState, MemberWithId};
-use crate::groups::consumer::partitions::{
-    self, AssignedPartition, AssignedPartitions, Target, TopicIdPartition,
-};
+use crate::groups::consumer::member::{CurrentAssignment, JOIN_EPOCH, MemberWithId};
+use crate::groups::consumer::partitions::{AssignedPartition, Target, TopicIdPartition};
 use crate::groups::consumer::records::{
     self, ClassicMemberMetadata, ConsumerGroupValue, ConsumerMemberValue, TargetAssignmentValue,
-    TargetMemberValue,
 };
 use crate::groups::consumer::{fencing, metadata_hash, subscription, timers};
 use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn};
+use crate::groups::{ConsumerTimer, classic};
 use crate::{GroupId, MemberId};
 
 /// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it
@@ -171,11 +167,7 @@ fn write_upgraded(
     members: Vec<UpgradedMember>,
 ) {
     for member in &members {
-        turn.write(GroupRecord::ConsumerMember {
-            group: id.clone(),
-            member: member.id.clone(),
-            value: Some(member.subscription.clone()),
-        });
+        records::write_member(turn, id, &member.id, Some(member.subscription.clone()));
     }
     let topics = turn.consumer_group(id).into_iter().flat_map(|group| group.topics());
     let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
@@ -183,37 +175,22 @@ fn write_upgraded(
     let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
     turn.write(GroupRecord::ConsumerGroup { group: id.clone(), value });
     for member in &members {
-        let topic_partitions = partitions::target_to_record(&member.assigned);
-        turn.write(GroupRecord::TargetMember {
-            group: id.clone(),
-            member: member.id.clone(),
-            value: Some(TargetMemberValue { topic_partitions }),
-        });
+        records::write_target(turn, id, &member.id, Some(&member.assigned));
     }
-    let value = Some(TargetAssignmentValue {
-        assignment_epoch: generation,
-        assignment_timestamp: Timestamp::new(0),
-    });
+    let value = Some(TargetAssignmentValue::untimed(generation));
     turn.write(GroupRecord::TargetAssignment { group: id.clone(), value });
     for UpgradedMember { id: member, subscription, assigned } in members {
-        let since_epoch = generation;
-        let assigned: AssignedPartitions = assigned
-            .into_iter()
-            .map(|at| AssignedPartition { id: at, assignment_epoch: since_epoch })
-            .collect();
-        let state = MemberState::Stable;
-        let pending_revocation = AssignedPartitions::new();
+        let assigned =
+            assigned.into_iter().map(|id| AssignedPartition { id, assignment_epoch: generation });
         let current = CurrentAssignment {
             epoch: generation,
             previous_epoch: generation,
-            state,
-            assigned,
-            pending_revocation,
+            assigned: assigned.collect(),
+            ..CurrentAssignment::default()
         };
-        let value = Some(current.to_record());
         let session_ms = subscription.classic.map_or(0, |classic| classic.session_timeout_ms);
-        timers::start_session(turn, id, &member, session_ms);
-        turn.write(GroupRecord::CurrentAssignment { group: id.clone(), member, value });
+        turn.set_timer(ConsumerTimer::Session.of(id, &member), session_ms.into());
+        records::write_current(turn, id, &member, Some(&current));
     }
 }
 
@@ -291,8 +268,7 @@ pub(super) fn downgrade(
     for member in &all {
         timers::stop(turn, id, member);
     }
-    records::write_tombstones(turn, id);
-    shard.consumer.remove(id);
+    records::delete_group(shard, turn, id);
     classic::create_from_downgrade(shard, turn, id, generation, members);
     if must_rebalance {
         classic::rebalance(shard, turn, id, "group was downgraded to classic");

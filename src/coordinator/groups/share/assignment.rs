@@ -54,7 +54,9 @@ pub(super) fn update_target(
     interval_ms: i32,
 ) -> Option<i32> {
     let group = turn.share_group(id).filter(|group| group.needs_assignment())?;
-    if let Some(left_ms) = interval_left_ms(turn, group, interval_ms) {
+    if let Some(left_ms) = group.target_epoch.interval_left_ms(turn.now.wall, interval_ms)
+        && !awaits_first_partitions(turn.image, group)
+    {
         return Some(left_ms);
     }
     let targets = compute_targets(turn.image, group);
@@ -67,24 +69,16 @@ pub(super) fn update_target(
     let changed: Vec<_> = changed.map(|(member, target)| (member.clone(), target)).collect();
     let assignment_epoch = group.metadata.epoch;
     for (member, target) in changed {
-        write(turn, id, ShareGroupEntry::Target(member, Some(to_value(&target))));
+        write(turn, id, ShareGroupEntry::Target(member, Some(TargetMemberValue::of(&target))));
     }
     let value = TargetAssignmentValue { assignment_epoch, assignment_timestamp: turn.now.wall };
     write(turn, id, ShareGroupEntry::TargetEpoch(Some(value)));
     None
 }
 
-/// Applies `share.assignment.interval.ms`, except to the first partitions of a group, which would
-/// otherwise always wait for it. A timestamp in the future means that the clock has stepped back.
-fn interval_left_ms(turn: &GroupTurn<'_>, group: &ShareGroup, interval_ms: i32) -> Option<i32> {
-    let elapsed_ms =
-        turn.now.wall.get().saturating_sub(group.target_epoch.assignment_timestamp.get());
-    let elapsed_ms = i32::try_from(elapsed_ms)
-        .ok()
-        .filter(|elapsed_ms| (0..interval_ms).contains(elapsed_ms))?;
-    let is_first =
-        group.targets.values().all(Vec::is_empty) && !assignable(turn.image, group).is_empty();
-    (!is_first).then_some(interval_ms - elapsed_ms)
+/// The assignment interval does not apply to these, which would otherwise always wait for it.
+fn awaits_first_partitions(image: &Image, group: &ShareGroup) -> bool {
+    group.targets.values().all(Vec::is_empty) && !assignable(image, group).is_empty()
 }
 
 /// Returns the target of each member, in the order of `group.members`. Members with equal
@@ -158,10 +152,6 @@ pub(super) fn reconcile(
         write(turn, id, ShareGroupEntry::Current(member.clone(), Some(value)));
     }
     moved
-}
-
-fn to_value(target: &[TopicIdPartition]) -> TargetMemberValue {
-    TargetMemberValue { topic_partitions: partitions::target_to_record(target) }
 }
 
 pub(super) const NAME: &str = "simple";

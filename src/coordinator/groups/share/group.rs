@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_metadata::{Image, Topic};
-use highwater_types::{Timestamp, TopicName};
+use highwater_types::TopicName;
 
 use super::records::{ShareEpochValue, ShareGroupEntry, ShareGroupRecord, ShareMemberValue};
 use super::state_partitions::StatePartitions;
@@ -31,8 +31,7 @@ pub(super) const TOPIC_BYTES: usize = size_of::<TopicName>() + 24;
 
 /// Epoch 0 means "joining" to a member, so a new group starts above it.
 pub(super) const FIRST_EPOCH: ShareEpochValue = ShareEpochValue { epoch: 1, metadata_hash: 0 };
-const FIRST_TARGET_EPOCH: TargetAssignmentValue =
-    TargetAssignmentValue { assignment_epoch: 1, assignment_timestamp: Timestamp::new(0) };
+const FIRST_TARGET_EPOCH: TargetAssignmentValue = TargetAssignmentValue::untimed(1);
 
 /// The share groups of one shard: the result of replaying its records.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 //! Deviation: a member whose assignment is about to change is told to send its next heartbeat
 //! early. With Kafka it waits a whole interval for its first partitions.
 
-use highwater_types::{Timestamp, TopicName};
+use highwater_types::TopicName;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -228,11 +228,7 @@ pub(super) fn remove_member(turn: &mut GroupTurn<'_>, id: &GroupId, member: &Mem
     write(turn, id, ShareGroupEntry::Member(member.clone(), None));
     assignment::refresh_epoch(turn, id, true);
     if let Some(group) = turn.share_group(id).filter(|group| group.members.is_empty()) {
-        // Without a timestamp, the next member is assigned its partitions without a delay.
-        let value = TargetAssignmentValue {
-            assignment_epoch: group.metadata.epoch,
-            assignment_timestamp: Timestamp::new(0),
-        };
+        let value = TargetAssignmentValue::untimed(group.metadata.epoch);
         write(turn, id, ShareGroupEntry::TargetEpoch(Some(value)));
     }
 }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use highwater_types::Timestamp;
 use highwater_types::wire::Wire;
 
 use super::records::{
@@ -152,8 +151,7 @@ pub(crate) struct StreamsGroup {
     member_bytes: usize,
 }
 
-const INITIAL_TARGET: TargetAssignmentValue =
-    TargetAssignmentValue { assignment_epoch: 1, assignment_timestamp: Timestamp::new(0) };
+const INITIAL_TARGET: TargetAssignmentValue = TargetAssignmentValue::untimed(1);
 
 impl Default for StreamsGroup {
     fn default() -> Self {

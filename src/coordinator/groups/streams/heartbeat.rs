@@ -223,13 +223,9 @@ fn update_target(
     if group.target_epoch.assignment_epoch >= group.metadata.epoch {
         return None;
     }
-    // After the clock was set back, the last assignment is in the future and delays nothing.
-    let age_ms = now.wall.get().saturating_sub(group.target_epoch.assignment_timestamp.get());
     let interval_ms = settings.assignment_interval_ms;
-    if let Some(age_ms) =
-        i32::try_from(age_ms).ok().filter(|age_ms| (0..interval_ms).contains(age_ms))
-    {
-        return Some(Delay::Interval(interval_ms - age_ms));
+    if let Some(left_ms) = group.target_epoch.interval_left_ms(now.wall, interval_ms) {
+        return Some(Delay::Interval(left_ms));
     }
     let tasks = topology
         .subtopologies

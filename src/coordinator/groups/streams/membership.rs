@@ -1,7 +1,5 @@
 //! Adds, updates, replaces and removes the members of a streams group.
 
-use highwater_types::Timestamp;
-
 use super::activity::Activity;
 use super::admission::{self, HeartbeatError};
 use super::group::Assignment;
@@ -167,10 +165,7 @@ pub(super) fn remove(
     write(turn, id, StreamsEntry::Epoch(Some(metadata)));
     shard.rebalances.increment();
     if is_last {
-        // Without a timestamp, the assignment interval does not delay the next member.
-        let assignment_timestamp = Timestamp::new(0);
-        let value = TargetAssignmentValue { assignment_epoch: epoch, assignment_timestamp };
-        write(turn, id, StreamsEntry::TargetEpoch(Some(value)));
+        write(turn, id, StreamsEntry::TargetEpoch(Some(TargetAssignmentValue::untimed(epoch))));
     }
 }
 
