@@ -6,7 +6,6 @@ use bytes::Bytes;
 use highwater_observe::warn;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{ProducerIdAndEpoch, TransactionVersion, Uuid};
-use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::machine::{Machine, Turn};
@@ -101,19 +100,4 @@ pub(crate) fn text(text: &str) -> StrBytes {
 /// False for a blank id in a heartbeat.
 pub(crate) fn is_set(id: &str) -> bool {
     !id.trim().is_empty()
-}
-
-/// The topic and index of each partition.
-pub(crate) fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)> {
-    request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    })
-}
-
-pub(crate) fn committed_in_transaction(
-    request: &TxnOffsetCommitRequest,
-) -> impl Iterator<Item = (&str, i32)> {
-    request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
-    })
 }

@@ -9,7 +9,6 @@
 
 pub(super) mod admission;
 mod assignor;
-mod commit;
 mod describe;
 pub(crate) mod epoch;
 pub(super) mod fencing;
@@ -32,7 +31,6 @@ use highwater_types::error_code::ErrorCode;
 use self::group::ConsumerSoftState;
 use super::{GroupShard, GroupTurn};
 use crate::GroupId;
-pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
 pub(super) use epoch::image_changed;
 pub(super) use records::apply;

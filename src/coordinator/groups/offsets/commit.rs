@@ -12,16 +12,15 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::committed::CommittedOffsets;
-use super::delete;
 use super::records::OffsetCommitValue;
+use super::{delete, member_epochs};
 use crate::GroupId;
 use crate::groups::{
-    Call, Client, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, classic, consumer,
-    streams,
+    Call, Client, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, classic,
 };
 use crate::machine::{RECORD_OVERHEAD_BYTES, Token};
 
@@ -35,11 +34,7 @@ pub(crate) fn commit(
     call: &Call<OffsetCommitRequest>,
     token: Token,
 ) {
-    let offsets = call.request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions
-            .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
-    });
+    let offsets = offsets_of(&call.request);
     let allowed =
         check(shard, turn, call).and_then(|()| admit(turn, &call.request.group_id, offsets));
     let group = GroupId::new(&call.request.group_id);
@@ -68,8 +63,7 @@ fn check(
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
-        Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
-        Some(GroupKind::Streams) => streams::check_commit(turn.hard(), call),
+        Some(GroupKind::Consumer | GroupKind::Streams) => member_epochs::check_commit(turn, call),
         // The group has no members, so only a commit without a generation is valid.
         Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
             Err(ErrorCode::UnknownMemberId)
@@ -194,47 +188,46 @@ fn topic_response(
         .with_partitions(partitions.collect())
 }
 
+/// What the checks need to know about an offset of a commit.
+#[derive(Clone, Copy)]
+pub(super) struct RequestedOffset<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) metadata: &'a str,
+}
+
+pub(super) fn offsets_of(
+    request: &OffsetCommitRequest,
+) -> impl Iterator<Item = RequestedOffset<'_>> + Clone {
+    request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|at| RequestedOffset {
+            topic: &topic.name,
+            partition: at.partition_index,
+            metadata: at.committed_metadata.as_deref().unwrap_or(""),
+        })
+    })
+}
+
 /// Non-empty metadata may vary up to this length without counting as growth.
 const SHORT_METADATA_BYTES: usize = 256;
 
-pub(crate) fn commit_grows(offsets: &CommittedOffsets, request: &OffsetCommitRequest) -> bool {
-    request.topics.iter().any(|topic| {
-        topic.partitions.iter().any(|at| {
-            let metadata = at.committed_metadata.as_deref();
-            offset_grows(offsets, &request.group_id, &topic.name, at.partition_index, metadata)
-        })
-    })
-}
-
-/// A transactional commit for a known partition does not count as growth, because its memory is
-/// freed when the transaction ends.
-pub(crate) fn transactional_commit_grows(
-    offsets: &CommittedOffsets,
-    request: &TxnOffsetCommitRequest,
-) -> bool {
-    request.topics.iter().any(|topic| {
-        topic.partitions.iter().any(|at| {
-            let metadata = at.committed_metadata.as_deref();
-            offset_grows(offsets, &request.group_id, &topic.name, at.partition_index, metadata)
-        })
-    })
+pub(crate) fn commit_grows(known: &CommittedOffsets, request: &OffsetCommitRequest) -> bool {
+    offsets_of(request).any(|at| offset_grows(known, &request.group_id, at))
 }
 
 /// The positions of a redrive never expire, and any client can name such a group. They must leave
-/// room for the groups that do. `offsets` yields the topic, partition and metadata of each.
-pub(super) fn admit_lasting<'a>(
+/// room for the groups that do.
+fn admit_lasting<'a>(
     turn: &GroupTurn<'_>,
     group: &str,
-    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,
+    offsets: impl Iterator<Item = RequestedOffset<'a>>,
 ) -> Result<(), ErrorCode> {
     if !group.starts_with(crate::REDRIVE_GROUP_PREFIX) {
         return Ok(());
     }
     let known = &turn.hard().offsets;
-    let bytes: usize = offsets
-        .filter(|(topic, index, metadata)| offset_grows(known, group, topic, *index, *metadata))
-        .map(|(_, _, metadata)| CommittedOffsets::offset_bytes_max(metadata.unwrap_or("")))
-        .sum();
+    let growing = offsets.filter(|at| offset_grows(known, group, *at));
+    let bytes: usize = growing.map(|at| CommittedOffsets::offset_bytes_max(at.metadata)).sum();
     if bytes == 0 || turn.admit_lasting(group.len() + bytes) {
         Ok(())
     } else {
@@ -242,17 +235,11 @@ pub(super) fn admit_lasting<'a>(
     }
 }
 
-fn offset_grows(
-    offsets: &CommittedOffsets,
-    group: &str,
-    topic: &str,
-    partition: i32,
-    metadata: Option<&str>,
-) -> bool {
-    let known = offsets.get(group, topic, PartitionIndex::new(partition));
+pub(super) fn offset_grows(known: &CommittedOffsets, group: &str, at: RequestedOffset<'_>) -> bool {
+    let known = known.get(group, at.topic, PartitionIndex::new(at.partition));
     known.is_none_or(|known| match known.metadata.len() {
-        0 => metadata.is_some_and(|metadata| !metadata.is_empty()),
-        len => metadata.is_some_and(|metadata| metadata.len() > len.max(SHORT_METADATA_BYTES)),
+        0 => !at.metadata.is_empty(),
+        len => at.metadata.len() > len.max(SHORT_METADATA_BYTES),
     })
 }
 
@@ -262,12 +249,11 @@ const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
 /// The fixed-size fields in the key and value of an offset record.
 const FIXED_BYTES: usize = 52;
 
-/// Checks the commit against the batch size and the memory for lasting state. `offsets` yields the
-/// topic, partition and metadata of each offset.
+/// Checks the commit against the batch size and the memory for lasting state.
 pub(super) fn admit<'a>(
     turn: &GroupTurn<'_>,
     group: &str,
-    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)> + Clone,
+    offsets: impl Iterator<Item = RequestedOffset<'a>> + Clone,
 ) -> Result<(), ErrorCode> {
     check_size(turn, group, offsets.clone())?;
     admit_lasting(turn, group, offsets)
@@ -276,12 +262,12 @@ pub(super) fn admit<'a>(
 fn check_size<'a>(
     turn: &GroupTurn<'_>,
     group: &str,
-    offsets: impl Iterator<Item = (&'a str, i32, Option<&'a str>)>,
+    offsets: impl Iterator<Item = RequestedOffset<'a>>,
 ) -> Result<(), ErrorCode> {
     if group.len() <= SPLIT_GROUP_ID_BYTES_MAX {
         return Ok(());
     }
-    let sizes = offsets.map(|(topic, _, metadata)| topic.len() + metadata.map_or(0, str::len));
+    let sizes = offsets.map(|at| at.topic.len() + at.metadata.len());
     let bytes = sizes.map(|own| RECORD_OVERHEAD_BYTES + FIXED_BYTES + group.len() + own).sum();
     match turn.exceeded_limit(bytes, |limits| limits.message_bytes_max) {
         Some(_) => Err(ErrorCode::InvalidCommitOffsetSize),

@@ -14,9 +14,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::cleanup::Deletions;
 use super::committed::{CommittedOffset, CommittedOffsets};
+use super::member_epochs;
 use crate::groups::{
-    GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, check_response_size, consumer,
-    streams,
+    GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, check_response_size,
 };
 use crate::machine::Token;
 
@@ -52,8 +52,7 @@ fn check(
     group: &OffsetFetchRequestGroup,
 ) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, hard, &group.group_id) {
-        Some(GroupKind::Consumer) => consumer::check_fetch(hard, group),
-        Some(GroupKind::Streams) => streams::check_fetch(hard, group),
+        Some(GroupKind::Consumer | GroupKind::Streams) => member_epochs::check_fetch(hard, group),
         // The member id and epoch of OffsetFetch v9 do not apply to these.
         Some(GroupKind::Classic | GroupKind::Simple) | None => Ok(()),
     }

@@ -12,7 +12,7 @@ use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicName};
 
-use super::commit;
+use super::commit::{self, RequestedOffset};
 use super::committed::CommittedOffset;
 use super::delete::{self, tombstone};
 use super::records::OffsetCommitValue;
@@ -133,8 +133,10 @@ fn copy(
     let gone = stored.of_group(group.as_str()).filter(is_gone);
     let tombstones: Vec<_> =
         gone.map(|stored| tombstone(group, stored.topic, stored.partition)).collect();
-    let sizes = changes.iter().map(|(copied, _)| {
-        (copied.topic.as_str(), copied.partition.get(), Some(&*copied.metadata))
+    let sizes = changes.iter().map(|(copied, _)| RequestedOffset {
+        topic: copied.topic.as_str(),
+        partition: copied.partition.get(),
+        metadata: &copied.metadata,
     });
     commit::admit(turn, group.as_str(), sizes)?;
     tombstones.into_iter().for_each(|record| turn.write(record));

@@ -27,6 +27,7 @@ pub(crate) mod committed;
 mod delete;
 mod expiry;
 mod fetch;
+pub(super) mod member_epochs;
 pub(super) mod mirror;
 mod new_partitions;
 mod packing;
@@ -40,7 +41,7 @@ mod transactional;
 pub(crate) mod verifications;
 
 use super::{GroupShard, GroupTurn};
-pub(super) use commit::{commit, commit_error, commit_grows, transactional_commit_grows};
+pub(super) use commit::{commit, commit_error, commit_grows};
 pub(super) use delete::{delete, delete_group, resume_deletions};
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
@@ -49,7 +50,8 @@ pub(super) use producer_state::expire_producers;
 pub use rewind::RecoveredEnds;
 pub(super) use rewind::rewind;
 pub(super) use transactional::{
-    commit_in_transaction, complete_verification, transactional_commit_error, write_marker,
+    commit_in_transaction, complete_verification, transactional_commit_error,
+    transactional_commit_grows, write_marker,
 };
 
 /// Deletes the offsets of topics that the new metadata image no longer has, and starts the

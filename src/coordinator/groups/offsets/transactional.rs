@@ -17,15 +17,16 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::commit::{self, exceeds_length};
-use super::delete;
+use super::commit::{self, RequestedOffset, exceeds_length};
+use super::committed::CommittedOffsets;
 use super::producer_state::{self, ProducerStatus};
 use super::records::OffsetCommitValue;
 use super::verifications::{Enqueued, UnverifiedCommit, producer_of};
+use super::{delete, member_epochs};
 use crate::GroupId;
 use crate::groups::{
     Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, MarkerError,
-    classic, consumer, streams, with_group,
+    classic, with_group,
 };
 use crate::machine::Token;
 use crate::transactions::TransactionError;
@@ -104,6 +105,27 @@ pub(crate) fn write_marker(
     Ok(())
 }
 
+/// A commit for a known partition does not count as growth, because its memory is freed when the
+/// transaction ends.
+pub(crate) fn transactional_commit_grows(
+    known: &CommittedOffsets,
+    request: &TxnOffsetCommitRequest,
+) -> bool {
+    offsets_of(request).any(|at| commit::offset_grows(known, &request.group_id, at))
+}
+
+pub(super) fn offsets_of(
+    request: &TxnOffsetCommitRequest,
+) -> impl Iterator<Item = RequestedOffset<'_>> + Clone {
+    request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|at| RequestedOffset {
+            topic: &topic.name,
+            partition: at.partition_index,
+            metadata: at.committed_metadata.as_deref().unwrap_or(""),
+        })
+    })
+}
+
 /// Maps a verification error as Kafka does (`AddPartitionsToTxnManager` and
 /// `handleOperationException`).
 fn error_code(error: TransactionError, version: i16) -> ErrorCode {
@@ -129,11 +151,7 @@ fn commit(
     call: &Call<TxnOffsetCommitRequest>,
     token: Token,
 ) {
-    let offsets = call.request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions
-            .map(|at| (topic.name.as_str(), at.partition_index, at.committed_metadata.as_deref()))
-    });
+    let offsets = offsets_of(&call.request);
     let allowed = check(shard, turn, call)
         .and_then(|()| commit::admit(turn, &call.request.group_id, offsets));
     if let Err(error) = allowed {
@@ -157,8 +175,9 @@ fn check(
 ) -> Result<(), ErrorCode> {
     let request = &call.request;
     let checked = match GroupKind::of(shard, turn.hard(), &request.group_id) {
-        Some(GroupKind::Consumer) => consumer::check_commit_in_transaction(turn, request),
-        Some(GroupKind::Streams) => streams::check_commit_in_transaction(turn.hard(), request),
+        Some(GroupKind::Consumer | GroupKind::Streams) => {
+            member_epochs::check_commit_in_transaction(turn, request)
+        }
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
         Some(GroupKind::Simple) if request.generation_id_or_member_epoch >= 0 => {

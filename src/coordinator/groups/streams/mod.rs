@@ -11,7 +11,6 @@
 mod activity;
 mod admission;
 mod assignor;
-mod commit;
 mod describe;
 pub(crate) mod group;
 mod heartbeat;
@@ -43,7 +42,6 @@ use crate::machine::Token;
 use crate::request::commands;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use admission::HeartbeatError;
-pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub use heartbeat::EARLY_HEARTBEAT_MS;
 pub use topology::InvalidTopology;
 

@@ -11,8 +11,9 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::*;
+use crate::groups::GroupTurn;
+use crate::groups::offsets::member_epochs::check_commit_in_transaction;
 use crate::groups::test_groups::error_of;
-use crate::groups::{GroupTurn, consumer};
 
 fn commit(fixture: &mut Fixture, version: i16, member: &str, epoch: i32, at: i32) -> Option<E> {
     let partition = OffsetCommitRequestPartition::default()
@@ -135,7 +136,7 @@ fn transactional_commit_reports_a_stale_epoch_and_allows_no_member() {
             .with_generation_id_or_member_epoch(epoch)
             .with_member_id(text(member))
             .with_topics(topics);
-        let checked = |turn: &GroupTurn<'_>| consumer::check_commit_in_transaction(turn, &request);
+        let checked = |turn: &GroupTurn<'_>| check_commit_in_transaction(turn, &request);
         fixture.shard.turn(|_, turn| checked(turn)).err()
     };
     assert_eq!(check(&mut fixture, "a", 3, 0), None);
