@@ -7,10 +7,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::commands::text;
 use super::{
-    GroupFilter, GroupKind, GroupReply, GroupShard, GroupSummary, GroupTurn, classic, consumer,
+    GroupFilter, GroupKind, GroupReply, GroupShard, GroupSummary, GroupTurn, GroupsHard, classic,
+    consumer,
 };
 use crate::GroupId;
-use crate::machine::Token;
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
 /// unknown group as `Dead`.
@@ -21,20 +21,17 @@ pub(super) const NOT_CONSUMER: &str = "is not a consumer group";
 
 /// DescribeGroups. The response for an unknown group depends on the version.
 pub(super) fn describe_classic(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
+    shard: &GroupShard,
+    hard: &GroupsHard,
     version: i16,
     group: &GroupId,
-    token: Token,
-) {
-    let hard = turn.hard();
-    let described = match GroupKind::of(shard, hard, group.as_str()) {
+) -> DescribedGroup {
+    match GroupKind::of(shard, hard, group.as_str()) {
         Some(GroupKind::Classic) => classic::describe(shard, group),
         Some(GroupKind::Simple) => in_state(group, "Empty"),
         Some(GroupKind::Consumer | GroupKind::Streams) => not_classic(version, group, NOT_CLASSIC),
         None => not_classic(version, group, "not found"),
-    };
-    turn.respond(token, GroupReply::DescribeClassic(described));
+    }
 }
 
 fn in_state(group: &GroupId, state: &'static str) -> DescribedGroup {
@@ -53,19 +50,17 @@ pub(super) fn not_classic(version: i16, group: &GroupId, reason: &str) -> Descri
 }
 
 pub(super) fn describe_consumer(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
+    shard: &GroupShard,
+    turn: &GroupTurn<'_>,
     group: &GroupId,
-    token: Token,
-) {
-    let described = match GroupKind::of(shard, turn.hard(), group.as_str()) {
+) -> DescribedConsumerGroup {
+    match GroupKind::of(shard, turn.hard(), group.as_str()) {
         Some(GroupKind::Consumer) => consumer::describe(shard, turn, group),
         Some(GroupKind::Classic | GroupKind::Streams | GroupKind::Simple) => {
             not_consumer(group, NOT_CONSUMER)
         }
         None => not_consumer(group, "not found"),
-    };
-    turn.respond(token, GroupReply::DescribeConsumer(described));
+    }
 }
 
 pub(super) fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGroup {
@@ -77,24 +72,20 @@ pub(super) fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGr
 
 /// ListGroups. An unknown state or type in a filter matches nothing.
 pub(super) fn list(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
+    shard: &GroupShard,
+    hard: &GroupsHard,
     states: &[String],
     types: &[String],
-    token: Token,
-) {
+) -> GroupReply {
     let filter = GroupFilter::new(states, types);
-    let wanted = shard.summaries(turn.hard()).filter(|group| filter.matches(group));
-    let listed = wanted.map(GroupSummary::to_listed_group).collect();
-    turn.respond(token, GroupReply::List(listed));
+    let wanted = shard.summaries(hard).filter(|group| filter.matches(group));
+    GroupReply::List(wanted.map(GroupSummary::to_listed_group).collect())
 }
 
-/// Responds with every group and its committed offsets, for metrics.
-pub(super) fn overview(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, token: Token) {
-    let hard = turn.hard();
-    let groups =
-        shard.summaries_without_share_groups(hard).map(|group| group.to_overview(hard)).collect();
-    turn.respond(token, GroupReply::Overview(groups));
+/// Every group with its committed offsets, for metrics.
+pub(super) fn overview(shard: &GroupShard, hard: &GroupsHard) -> GroupReply {
+    let groups = shard.summaries_without_share_groups(hard);
+    GroupReply::Overview(groups.map(|group| group.to_overview(hard)).collect())
 }
 
 pub(super) fn message(group: &GroupId, reason: &str) -> StrBytes {

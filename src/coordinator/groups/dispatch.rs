@@ -151,69 +151,66 @@ impl Machine for GroupShard {
 impl GroupShard {
     /// Executes a command. The group that it addresses must be unpacked.
     fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        use GroupCommand as Command;
-        match command {
+        use {GroupCommand as Command, GroupReply as Reply};
+        let reply = match command {
+            // These send their response themselves, possibly in a later turn.
             Command::Join(call) if is_consumer(turn, &call.request.group_id) => {
-                migration::join(self, turn, call, token);
+                return migration::join(self, turn, call, token);
             }
-            Command::Join(call) => classic::join(self, turn, call, token),
-            Command::Sync(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::sync(turn, &call);
-                turn.respond(token, reply);
+            Command::Join(call) => return classic::join(self, turn, call, token),
+            Command::Sync(call) if !is_consumer(turn, &call.request.group_id) => {
+                return classic::sync(self, turn, call, token);
             }
-            Command::Sync(call) => classic::sync(self, turn, call, token),
-            Command::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::heartbeat(turn, &call);
-                turn.respond(token, reply);
-            }
-            Command::Heartbeat(call) => classic::heartbeat(self, turn, call, token),
-            Command::Leave(call) if is_consumer(turn, &call.request.group_id) => {
-                let reply = migration::leave(self, turn, &call);
-                turn.respond(token, reply);
-            }
-            Command::Leave(call) => classic::leave(self, turn, call, token),
-            Command::ConsumerHeartbeat(call) => {
-                migration::consumer_heartbeat(self, turn, &call, token)
-            }
-            Command::CommitOffsets(call) => offsets::commit(self, turn, &call, token),
             Command::CommitInTransaction(call) => {
-                offsets::commit_in_transaction(self, turn, call, token);
+                return offsets::commit_in_transaction(self, turn, call, token);
             }
+            Command::DeleteGroup(group) => return offsets::delete_group(self, turn, &group, token),
+            Command::Share(command) => return self.share.decide(turn, command, token),
+
+            Command::Sync(call) => migration::sync(turn, &call),
+            Command::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
+                migration::heartbeat(turn, &call)
+            }
+            Command::Heartbeat(call) => classic::heartbeat(self, turn, &call.request),
+            Command::Leave(call) if is_consumer(turn, &call.request.group_id) => {
+                migration::leave(self, turn, &call)
+            }
+            Command::Leave(call) => classic::leave(self, turn, &call),
+            Command::ConsumerHeartbeat(call) => migration::consumer_heartbeat(self, turn, &call),
+            Command::CommitOffsets(call) => offsets::commit(self, turn, &call),
             Command::TransactionVerified { effect_id, producer, verdict } => {
                 offsets::complete_verification(self, turn, producer, effect_id, verdict);
-                turn.respond(token, GroupReply::TransactionVerified);
+                Reply::TransactionVerified
             }
             Command::EndTransaction(marker) => {
-                let taken = offsets::write_marker(self, turn, marker);
-                turn.respond(token, GroupReply::EndTransaction(taken));
+                Reply::EndTransaction(offsets::write_marker(self, turn, marker))
             }
             Command::FetchOffsets { version, group, require_stable } => {
-                let fetch = offsets::Fetch { version, group, require_stable };
-                offsets::fetch(self, turn, &fetch, token);
+                offsets::fetch(self, turn, version, &group, require_stable)
             }
             Command::StartAtBeginning { group, partitions } => {
                 offsets::start_at_beginning(self, turn, &group, &partitions);
-                turn.respond(token, GroupReply::StartAtBeginning);
+                Reply::StartAtBeginning
             }
-            Command::DeleteOffsets(request) => offsets::delete(self, turn, &request, token),
-            Command::DeleteGroup(group) => offsets::delete_group(self, turn, &group, token),
+            Command::DeleteOffsets(request) => offsets::delete(self, turn, &request),
             Command::DescribeClassic { version, group } => {
-                admin::describe_classic(self, turn, version, &group, token);
+                Reply::DescribeClassic(admin::describe_classic(self, turn.hard(), version, &group))
             }
-            Command::DescribeConsumer(group) => admin::describe_consumer(self, turn, &group, token),
-            Command::List { states, types } => admin::list(self, turn, &states, &types, token),
-            Command::Overview => admin::overview(self, turn, token),
+            Command::DescribeConsumer(group) => {
+                Reply::DescribeConsumer(admin::describe_consumer(self, turn, &group))
+            }
+            Command::List { states, types } => admin::list(self, turn.hard(), &states, &types),
+            Command::Overview => admin::overview(self, turn.hard()),
             Command::RewindOffsets(ends) => {
                 offsets::rewind(self, turn, &ends);
-                turn.respond(token, GroupReply::RewindOffsets);
+                Reply::RewindOffsets
             }
-            Command::Mirror(command) => {
-                let result = offsets::mirror::run(self, turn, &command);
-                turn.respond(token, GroupReply::Mirror(result));
+            Command::Mirror(command) => Reply::Mirror(offsets::mirror::run(self, turn, &command)),
+            Command::Streams(command) => {
+                Reply::Streams(Box::new(self.streams.decide(turn, command)))
             }
-            Command::Share(command) => self.share.decide(turn, command, token),
-            Command::Streams(command) => self.streams.decide(turn, command, token),
-        }
+        };
+        turn.respond(token, reply);
     }
 }
 

@@ -107,29 +107,25 @@ pub(super) fn sync(
 pub(super) fn heartbeat(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
-    call: Call<HeartbeatRequest>,
-    token: Token,
-) {
-    let found = find_for_member(shard, turn, &call.request.group_id);
-    let outcome = found.and_then(|mut context| context.heartbeat(&call.request));
-    turn.respond(token, responses::heartbeat(outcome));
+    request: &HeartbeatRequest,
+) -> GroupReply {
+    let found = find_for_member(shard, turn, &request.group_id);
+    responses::heartbeat(found.and_then(|mut context| context.heartbeat(request)))
 }
 
 pub(super) fn leave(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
-    call: Call<LeaveGroupRequest>,
-    token: Token,
-) {
-    let leaving = sessions::leaving_members(&call);
-    let response = match find_for_member(shard, turn, &call.request.group_id) {
+    call: &Call<LeaveGroupRequest>,
+) -> GroupReply {
+    let leaving = sessions::leaving_members(call);
+    match find_for_member(shard, turn, &call.request.group_id) {
         Ok(mut context) => context.leave(call.version, &leaving),
         Err(error @ ErrorCode::InvalidGroupId) => {
             GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.number()))
         }
         Err(error) => sessions::leave_response(call.version, &leaving, |_| Err(error)),
-    };
-    turn.respond(token, response);
+    }
 }
 
 /// Handles an expired timer of a classic group.

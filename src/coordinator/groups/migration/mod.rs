@@ -20,7 +20,6 @@ use super::consumer::member::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::consumer::{self, heartbeat};
 use super::{Call, GroupReply, GroupShard, GroupTurn};
 use crate::GroupId;
-use crate::machine::Token;
 pub(super) use classic_join::join;
 pub(super) use classic_members::{heartbeat, leave, sync};
 pub(super) use conversion::{remove_members, upgrade_if_classic};
@@ -30,11 +29,10 @@ pub(crate) fn consumer_heartbeat(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<ConsumerGroupHeartbeatRequest>,
-    token: Token,
-) {
+) -> GroupReply {
     let response = try_handle(shard, turn, call).unwrap_or_else(|error| error.response());
     shard.consumer_topics.checked_pattern = None;
-    turn.respond(token, GroupReply::ConsumerHeartbeat(response));
+    GroupReply::ConsumerHeartbeat(response)
 }
 
 fn try_handle(

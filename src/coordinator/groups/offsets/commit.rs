@@ -22,7 +22,7 @@ use crate::GroupId;
 use crate::groups::{
     Call, Client, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, classic,
 };
-use crate::machine::{RECORD_OVERHEAD_BYTES, Token};
+use crate::machine::RECORD_OVERHEAD_BYTES;
 
 /// The `retention_time_ms` that selects the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
@@ -32,8 +32,7 @@ pub(crate) fn commit(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
-    token: Token,
-) {
+) -> GroupReply {
     let offsets = offsets_of(&call.request);
     let allowed =
         check(shard, turn, call).and_then(|()| admit(turn, &call.request.group_id, offsets));
@@ -47,8 +46,7 @@ pub(crate) fn commit(
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
         Err(error) => topic_response(topic, |_| Err(error)),
     });
-    let response = OffsetCommitResponse::default().with_topics(topics.collect());
-    turn.respond(token, GroupReply::CommitOffsets(response));
+    GroupReply::CommitOffsets(OffsetCommitResponse::default().with_topics(topics.collect()))
 }
 
 /// The response that fails every partition of `request`.

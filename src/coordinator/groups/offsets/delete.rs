@@ -31,8 +31,7 @@ pub(crate) fn delete(
     shard: &GroupShard,
     turn: &mut GroupTurn<'_>,
     request: &OffsetDeleteRequest,
-    token: Token,
-) {
+) -> GroupReply {
     let group = GroupId::new(&request.group_id);
     let response = match check(shard, turn.hard(), &group) {
         Ok(kind) => {
@@ -44,7 +43,7 @@ pub(crate) fn delete(
         }
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.number()),
     };
-    turn.respond(token, GroupReply::DeleteOffsets(response));
+    GroupReply::DeleteOffsets(response)
 }
 
 fn check(shard: &GroupShard, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ErrorCode> {

@@ -18,32 +18,33 @@ use super::member_epochs;
 use crate::groups::{
     GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, check_response_size,
 };
-use crate::machine::Token;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
 
-/// An OffsetFetch request for one group.
-#[derive(Debug)]
-pub(crate) struct Fetch {
-    pub(crate) version: i16,
-    pub(crate) group: OffsetFetchRequestGroup,
-    /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
-    pub(crate) require_stable: bool,
-}
-
 /// Handles OffsetFetch. A missing offset is not an error; it is returned as -1.
-pub(crate) fn fetch(shard: &GroupShard, turn: &mut GroupTurn<'_>, fetch: &Fetch, token: Token) {
-    let hard = turn.hard();
-    let group = OffsetFetchResponseGroup::default().with_group_id(fetch.group.group_id.clone());
-    let allowed = check(shard, hard, &fetch.group).and_then(|()| {
-        check_response_size(turn, &fetch.group.group_id, fetch.response_bytes(&hard.offsets))
-    });
-    let response = match allowed {
-        Ok(()) => group.with_topics(fetch.topics(&hard.offsets, &shard.deletions)),
-        Err(error) => group.with_error_code(error.number()),
+pub(crate) fn fetch(
+    shard: &GroupShard,
+    turn: &GroupTurn<'_>,
+    version: i16,
+    request: &OffsetFetchRequestGroup,
+    require_stable: bool,
+) -> GroupReply {
+    let offsets = &turn.hard().offsets;
+    let group = &request.group_id;
+    let response = OffsetFetchResponseGroup::default().with_group_id(group.clone());
+    let allowed = check(shard, turn.hard(), request)
+        .and_then(|()| check_response_size(turn, group, response_bytes(offsets, request)));
+    if let Err(error) = allowed {
+        return GroupReply::FetchOffsets(response.with_error_code(error.number()));
+    }
+    let fetch = Fetch { offsets, deletions: &shard.deletions, group, require_stable };
+    let mut copies = MetadataCopies::default();
+    let topics = match &request.topics {
+        Some(topics) => topics.iter().map(|topic| fetch.topic(topic, &mut copies)).collect(),
+        None => fetch.all_topics(version),
     };
-    turn.respond(token, GroupReply::FetchOffsets(response));
+    GroupReply::FetchOffsets(response.with_topics(topics))
 }
 
 fn check(
@@ -58,50 +59,45 @@ fn check(
     }
 }
 
-impl Fetch {
-    /// Estimates the memory of a response for all offsets of the group. Explicitly requested
-    /// partitions are bounded by the handler, and their metadata by what the group stores.
-    fn response_bytes(&self, offsets: &CommittedOffsets) -> usize {
-        let all = self.group.topics.is_none().then(|| offsets.of_group(&self.group.group_id));
-        let row = |at: CommittedOffset<'_>| {
-            size_of::<OffsetFetchResponsePartitions>() + at.metadata.len()
-        };
-        all.into_iter().flatten().map(row).sum()
+/// Estimates the memory of a response for all offsets of the group. Explicitly requested
+/// partitions are bounded by the handler, and their metadata by what the group stores.
+fn response_bytes(offsets: &CommittedOffsets, request: &OffsetFetchRequestGroup) -> usize {
+    if request.topics.is_some() {
+        return 0;
     }
+    let all = offsets.of_group(&request.group_id);
+    all.map(|at| size_of::<OffsetFetchResponsePartitions>() + at.metadata.len()).sum()
+}
 
-    fn topics(
-        &self,
-        offsets: &CommittedOffsets,
-        deletions: &Deletions,
-    ) -> Vec<OffsetFetchResponseTopics> {
-        let Some(topics) = &self.group.topics else { return self.all_topics(offsets, deletions) };
-        let mut copies = MetadataCopies::default();
-        topics
-            .iter()
-            .map(|topic| self.requested_topic(offsets, deletions, topic, &mut copies))
-            .collect()
-    }
+/// Reads the offsets of one group.
+struct Fetch<'a> {
+    offsets: &'a CommittedOffsets,
+    deletions: &'a Deletions,
+    group: &'a str,
+    /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
+    require_stable: bool,
+}
 
-    fn requested_topic<'a>(
+impl<'a> Fetch<'a> {
+    fn topic(
         &self,
-        offsets: &'a CommittedOffsets,
-        deletions: &Deletions,
         requested: &OffsetFetchRequestTopics,
         copies: &mut MetadataCopies<'a>,
     ) -> OffsetFetchResponseTopics {
         let id = Uuid::from_bytes(requested.topic_id.into_bytes());
         let partitions = requested.partition_indexes.iter().map(|index| {
             let partition = PartitionIndex::new(*index);
-            if self.is_unstable(offsets, &requested.name, partition) {
+            if self.is_unstable(&requested.name, partition) {
                 return unstable(*index);
             }
-            let committed = offsets.get(&self.group.group_id, &requested.name, partition);
-            // Ignore an offset of a deleted topic with the same name.
-            let same = |committed: &CommittedOffset<'_>| {
-                (id.is_zero() || committed.topic_id.is_zero() || id == committed.topic_id)
-                    && !deletions.is_deleted(committed.topic, committed.topic_id)
-            };
-            committed.filter(same).map_or_else(|| absent(*index), |at| present(at, copies.of(at)))
+            match self.offsets.get(self.group, &requested.name, partition) {
+                // Ignore an offset of a deleted topic with the same name.
+                Some(at) if self.deletions.is_deleted(at.topic, at.topic_id) => absent(*index),
+                Some(at) if id.is_zero() || at.topic_id.is_zero() || id == at.topic_id => {
+                    present(at, copies.of(at))
+                }
+                Some(_) | None => absent(*index),
+            }
         });
         OffsetFetchResponseTopics::default()
             .with_name(requested.name.clone())
@@ -109,52 +105,28 @@ impl Fetch {
             .with_partitions(partitions.collect())
     }
 
-    fn all_topics(
-        &self,
-        offsets: &CommittedOffsets,
-        deletions: &Deletions,
-    ) -> Vec<OffsetFetchResponseTopics> {
-        let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
-        let mut last: Option<(&TopicName, Uuid)> = None;
-        let all = offsets.of_group(&self.group.group_id);
-        for committed in all.filter(|at| !deletions.is_deleted(at.topic, at.topic_id)) {
-            let key = (committed.topic, self.response_topic_id(&committed));
-            if last != Some(key) {
-                topics.push(topic(key.0, key.1));
-                last = Some(key);
+    fn all_topics(&self, version: i16) -> Vec<OffsetFetchResponseTopics> {
+        let mut topics = Vec::new();
+        let mut last = None;
+        let all = self.offsets.of_group(self.group);
+        for at in all.filter(|at| !self.deletions.is_deleted(at.topic, at.topic_id)) {
+            // Versions without topic ids group offsets by topic name only.
+            let id = if version >= TOPIC_IDS_SINCE { at.topic_id } else { Uuid::ZERO };
+            if last.replace((at.topic, id)) != Some((at.topic, id)) {
+                topics.push(topic(at.topic, id));
             }
-            let partitions = topics.last_mut().map(|topic| &mut topic.partitions);
-            partitions.into_iter().for_each(|partitions| {
-                partitions.push(self.committed_or_unstable(offsets, committed));
-            });
+            let row = if self.is_unstable(at.topic.as_str(), at.partition) {
+                unstable(at.partition.get())
+            } else {
+                present(at, StrBytes::from_string(at.metadata.to_owned()))
+            };
+            topics.last_mut().expect("pushed above").partitions.push(row);
         }
         topics
     }
 
-    fn committed_or_unstable(
-        &self,
-        offsets: &CommittedOffsets,
-        committed: CommittedOffset<'_>,
-    ) -> OffsetFetchResponsePartitions {
-        if self.is_unstable(offsets, committed.topic.as_str(), committed.partition) {
-            unstable(committed.partition.get())
-        } else {
-            present(committed, StrBytes::from_string(committed.metadata.to_owned()))
-        }
-    }
-
-    fn is_unstable(
-        &self,
-        offsets: &CommittedOffsets,
-        topic: &str,
-        partition: PartitionIndex,
-    ) -> bool {
-        self.require_stable && offsets.pending().is_unstable(&self.group.group_id, topic, partition)
-    }
-
-    /// Versions without topic ids group offsets by topic name only.
-    fn response_topic_id(&self, committed: &CommittedOffset<'_>) -> Uuid {
-        if self.version >= TOPIC_IDS_SINCE { committed.topic_id } else { Uuid::ZERO }
+    fn is_unstable(&self, topic: &str, partition: PartitionIndex) -> bool {
+        self.require_stable && self.offsets.pending().is_unstable(self.group, topic, partition)
     }
 }
 

@@ -44,7 +44,7 @@ use super::{GroupShard, GroupTurn};
 pub(super) use commit::{commit, commit_error, commit_grows};
 pub(super) use delete::{delete, delete_group, resume_deletions};
 pub(super) use expiry::{expire, loaded};
-pub(super) use fetch::{Fetch, fetch};
+pub(super) use fetch::fetch;
 pub(super) use new_partitions::{start_at_beginning, start_newly_matched};
 pub(super) use producer_state::expire_producers;
 pub use rewind::RecoveredEnds;

@@ -38,7 +38,6 @@ use self::messages::{DescribedGroup, HeartbeatRequest, HeartbeatResponse, Intern
 use self::records::{StreamsEntry, StreamsGroupRecord};
 use super::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::{Call, GroupRecord, GroupReply, GroupTimer, GroupTurn};
-use crate::machine::Token;
 use crate::request::commands;
 use crate::{Footprint, GroupId, MemberId};
 pub(crate) use admission::HeartbeatError;
@@ -175,17 +174,15 @@ impl StreamsGroups {
         &mut self,
         turn: &mut GroupTurn<'_>,
         command: StreamsCommand,
-        token: Token,
-    ) {
-        let reply = match command {
+    ) -> StreamsReply {
+        match command {
             StreamsCommand::Heartbeat(call) => StreamsReply::Heartbeat(
                 self.heartbeat(turn, &call).unwrap_or_else(|error| error.response().into()),
             ),
             StreamsCommand::Describe(id) => {
                 StreamsReply::Describe(describe::describe(self, turn, &id))
             }
-        };
-        turn.respond(token, GroupReply::Streams(Box::new(reply)));
+        }
     }
 
     /// Removes a member after the named timeout.
