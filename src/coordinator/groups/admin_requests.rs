@@ -24,9 +24,9 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 
-use super::classic::consumer_protocol::read_assignment;
+use super::classic::consumer_protocol::{PROTOCOL_TYPE, read_assignment};
+use super::commands::text;
 use super::streams::messages::DescribedGroup as DescribedStreamsGroup;
 use super::{Call, Client, GroupCommand, requests};
 use crate::Request;
@@ -38,7 +38,6 @@ const OFFSETS_VERSION: i16 = 9;
 /// The version of TxnOffsetCommit that adds the group to the transaction (KIP-890).
 const TXN_OFFSET_COMMIT_VERSION: i16 = 5;
 
-const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 const CLASSIC_MEMBER_TYPE: i8 = 0;
 
 /// A request, and the function that interprets its response.
@@ -89,7 +88,7 @@ fn classic_group(group: DescribedClassicGroup) -> Result<DescribedGroup, ErrorCo
 
 fn classic_member(member: &DescribedGroupMember, protocol_type: &str) -> DescribedMember {
     let assignment = match protocol_type {
-        CONSUMER_PROTOCOL_TYPE => read_assignment(&member.member_assignment).ok(),
+        PROTOCOL_TYPE => read_assignment(&member.member_assignment).ok(),
         _ => None,
     };
     DescribedMember {
@@ -110,7 +109,7 @@ pub fn describe_consumer(group: &str) -> AdminRequest<requests::DescribeConsumer
 fn consumer_group(group: DescribedConsumerGroup) -> Result<DescribedGroup, ErrorCode> {
     check([group.error_code])?;
     Ok(DescribedGroup {
-        protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
+        protocol_type: PROTOCOL_TYPE.to_owned(),
         state: group.group_state.to_string(),
         assignor: group.assignor_name.to_string(),
         members: group.members.into_iter().map(consumer_member).collect(),
@@ -151,7 +150,8 @@ impl From<DescribedStreamsGroup> for DescribedGroup {
 
 /// Fetches all committed offsets of a group.
 pub fn fetch_offsets(group: &str) -> AdminRequest<requests::FetchOffsets, Vec<TopicOffsets>> {
-    let group = OffsetFetchRequestGroup::default().with_group_id(text(group)).with_topics(None);
+    let group =
+        OffsetFetchRequestGroup::default().with_group_id(text(group).into()).with_topics(None);
     let request = requests::FetchOffsets { version: OFFSETS_VERSION, group, require_stable: false };
     AdminRequest { request, interpret: fetched_offsets }
 }
@@ -181,11 +181,12 @@ pub fn commit_offsets(
                 .with_committed_offset(offset.get())
         });
         OffsetCommitRequestTopic::default()
-            .with_name(text(topic))
+            .with_name(text(topic).into())
             .with_partitions(partitions.collect())
     });
-    let request =
-        OffsetCommitRequest::default().with_group_id(text(group)).with_topics(topics.collect());
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_topics(topics.collect());
     let request = requests::CommitOffsets(Call::new(OFFSETS_VERSION, client, request));
     AdminRequest { request, interpret: check_committed }
 }
@@ -205,12 +206,12 @@ pub fn commit_in_transaction(
     let partition = TxnOffsetCommitRequestPartition::default()
         .with_partition_index(partition.get())
         .with_committed_offset(offset.get());
-    let topic = TxnOffsetCommitRequestTopic::default().with_name(text(topic));
+    let topic = TxnOffsetCommitRequestTopic::default().with_name(text(topic).into());
     let request = TxnOffsetCommitRequest::default()
-        .with_transactional_id(text(transactional_id))
+        .with_transactional_id(text(transactional_id).into())
         .with_producer_id(producer.id.get().into())
         .with_producer_epoch(producer.epoch.get())
-        .with_group_id(text(group))
+        .with_group_id(text(group).into())
         .with_topics(vec![topic.with_partitions(vec![partition])]);
     let call = Call::new(TXN_OFFSET_COMMIT_VERSION, client, request);
     AdminRequest { request: requests::CommitInTransaction(call), interpret: check_pending }
@@ -231,10 +232,10 @@ pub fn delete_offsets(
         .take(partitions)
         .map(|index| OffsetDeleteRequestPartition::default().with_partition_index(index));
     let topic = OffsetDeleteRequestTopic::default()
-        .with_name(text(topic))
+        .with_name(text(topic).into())
         .with_partitions(partitions.collect());
     let request =
-        OffsetDeleteRequest::default().with_group_id(text(group)).with_topics(vec![topic]);
+        OffsetDeleteRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
     AdminRequest { request: requests::DeleteOffsets(request), interpret: check_deleted }
 }
 
@@ -255,8 +256,4 @@ fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
         Some(code) => Err(ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError)),
         None => Ok(()),
     }
-}
-
-fn text<T: From<StrBytes>>(text: &str) -> T {
-    StrBytes::from_string(text.to_owned()).into()
 }

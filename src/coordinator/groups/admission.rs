@@ -71,9 +71,8 @@ pub(super) fn error_response(turn: &GroupTurn<'_>, command: &GroupCommand) -> Op
     let error = ErrorCode::MessageTooLarge;
     match command {
         GroupCommand::Join(call) => {
-            let protocols = call.request.protocols.iter();
-            let bytes = protocols.map(|protocol| protocol.name.len() + protocol.metadata.len());
-            turn.exceeded_limit(bytes.sum(), |limits| limits.record_bytes_max)?;
+            let bytes = classic::footprint::requested_bytes(&call.request);
+            turn.exceeded_limit(bytes, |limits| limits.record_bytes_max)?;
             Some(responses::join_error(&call.request.member_id, error))
         }
         GroupCommand::ConsumerHeartbeat(call) => {

@@ -5,11 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_observe::warn;
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{ProducerIdAndEpoch, TransactionVersion, Uuid};
+use highwater_types::{ProducerIdAndEpoch, TopicId, TransactionVersion, Uuid};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::machine::{Machine, Turn};
 use crate::{GroupId, TransactionalId};
+
+/// How much a request of a known member may add while the memory pool is full, because
+/// subscriptions vary slightly between requests.
+pub(crate) const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 /// A client request with its context.
 #[derive(Debug)]
@@ -97,7 +101,16 @@ pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// False for a blank id in a heartbeat.
+pub(crate) fn wire_id(id: TopicId) -> uuid::Uuid {
+    uuid::Uuid::from_bytes(id.to_bytes())
+}
+
+/// The error code of a response.
+pub(crate) fn code_of(outcome: Result<(), ErrorCode>) -> i16 {
+    outcome.err().map_or(0, ErrorCode::number)
+}
+
+/// As in Kafka, an id of only whitespace counts as empty.
 pub(crate) fn is_set(id: &str) -> bool {
     !id.trim().is_empty()
 }

@@ -7,6 +7,7 @@ use highwater_types::{TopicName, TopicPartition};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
+use super::commands::text;
 use super::consumer::group::ConsumerGroup;
 use super::idle::IdleGroup;
 use super::{GroupOverview, GroupShard, GroupsHard, HardGroup};
@@ -229,10 +230,10 @@ impl<'a> GroupSummary<'a> {
     pub fn to_listed_group(self) -> ListedGroup {
         let protocol_type = match self.protocol_type {
             "consumer" => StrBytes::from_static_str("consumer"),
-            other => StrBytes::from_string(other.to_owned()),
+            other => text(other),
         };
         ListedGroup::default()
-            .with_group_id(StrBytes::from_string(self.id.to_owned()).into())
+            .with_group_id(text(self.id).into())
             .with_protocol_type(protocol_type)
             .with_group_state(StrBytes::from_static_str(self.state))
             .with_group_type(StrBytes::from_static_str(self.group_type))

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
     OffsetCommitResponse,
 };
 
-use super::commands::text;
+use super::commands::{text, wire_id};
 use super::{Call, Client, requests};
 
 const HEARTBEAT_VERSION: i16 = 1;
@@ -110,8 +110,7 @@ impl Sender<'_> {
                 .with_subscribed_topic_regex(Some(text(pattern)))
                 .with_topic_partitions(Some(owned.collect()));
         }
-        let client = self.client;
-        requests::ConsumerHeartbeat(Call::new(HEARTBEAT_VERSION, client, request))
+        requests::ConsumerHeartbeat(Call::new(HEARTBEAT_VERSION, self.client, request))
     }
 
     /// `offsets` are the next ones to read, each with its leader epoch and its metadata.
@@ -213,8 +212,4 @@ fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
         ErrorCode::None => Ok(()),
         code => Err(Refusal { code, message: message.unwrap_or(code.text()).to_owned() }),
     }
-}
-
-fn wire_id(id: TopicId) -> uuid::Uuid {
-    uuid::Uuid::from_bytes(id.to_bytes())
 }

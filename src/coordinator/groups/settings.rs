@@ -102,6 +102,12 @@ impl GroupSettings {
             .unwrap_or(self.producer_id_expiration_ms)
     }
 
+    /// True if a classic member may have this session timeout.
+    pub(super) fn allows_session_timeout(&self, timeout_ms: i32) -> bool {
+        (self.group_min_session_timeout_ms..=self.group_max_session_timeout_ms)
+            .contains(&timeout_ms)
+    }
+
     /// The dynamic value of a broker config: per broker if set, else the cluster default.
     fn dynamic_value<T: FromStr>(&self, image: &Image, key: &str) -> Option<T> {
         let changed = |resource| trim_value(image.overrides(&resource).get(key)?).parse().ok();

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_metadata::Image;
 
-use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::consumer::partitions::{TopicIdPartition, by_existing_topic};
 use crate::groups::consumer::records::ClassicMemberMetadata;
 
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";
@@ -79,17 +79,24 @@ pub(crate) fn read_assignment(mut bytes: &[u8]) -> Result<Assignment, Malformed>
     Ok(Assignment { partitions, has_user_data })
 }
 
+/// Omits the partitions of unknown topics.
+pub(crate) fn with_topic_ids(image: &Image, named: &[NamedPartitions]) -> Vec<TopicIdPartition> {
+    let mut all = Vec::new();
+    for (name, partitions) in named {
+        let Some(topic) = image.topic(name) else { continue };
+        all.extend(partitions.iter().map(|at| TopicIdPartition::new(topic.id, *at)));
+    }
+    all
+}
+
 /// Serializes partitions as a classic consumer assignment.
 pub(crate) fn member_assignment(
     image: &Image,
     classic: &ClassicMemberMetadata,
     partitions: &[TopicIdPartition],
 ) -> Bytes {
-    let named = |chunk: &[TopicIdPartition]| -> Option<NamedPartitions> {
-        let topic = image.topic_by_id(chunk[0].topic)?;
-        Some((topic.name.to_string(), chunk.iter().map(|at| at.partition.get()).collect()))
-    };
-    let named: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect();
+    let named = by_existing_topic(image, partitions);
+    let named: Vec<_> = named.map(|(topic, indexes)| (topic.name.to_string(), indexes)).collect();
     let subscription = classic.supported_protocols.first().map(|(_, bytes)| bytes);
     write_assignment(subscription.map_or(&[][..], |bytes| bytes), &named)
 }

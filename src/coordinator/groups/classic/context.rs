@@ -6,10 +6,11 @@ use std::sync::Arc;
 use highwater_observe::Metrics;
 use highwater_types::error_code::ErrorCode;
 
-use super::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, State};
+use super::consumer_protocol::PROTOCOL_TYPE;
+use super::group::{ClassicGroup, State};
 use super::member::{Awaiting, Member};
 use super::{records, responses};
-use crate::groups::{ClassicTimer, GroupSettings, GroupShard, GroupTimer, GroupTurn};
+use crate::groups::{ClassicTimer, GroupRecord, GroupSettings, GroupShard, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
 /// A classic group together with the current turn, the settings and the metrics.
@@ -23,8 +24,20 @@ pub(super) struct GroupContext<'s, 't> {
 impl GroupContext<'_, '_> {
     /// Writes the record of the group's current state.
     pub(super) fn write_record(&mut self) {
-        let record = records::record(self.group);
-        self.turn.write(record);
+        self.turn.write(records::record(self.group));
+    }
+
+    /// Cancels all timers and writes the tombstone. The caller removes the soft state.
+    pub(super) fn delete(&mut self) {
+        self.cancel_timer(ClassicTimer::Join);
+        self.cancel_timer(ClassicTimer::Sync);
+        for id in self.group.member_ids() {
+            self.cancel_timer(ClassicTimer::Session(id));
+        }
+        for id in Vec::from_iter(self.group.pending.iter().cloned()) {
+            self.cancel_timer(ClassicTimer::Pending(id));
+        }
+        self.turn.write(GroupRecord::ClassicGroup { group: self.group.id.clone(), value: None });
     }
 
     pub(super) fn transition_to(&mut self, state: State) {
@@ -107,8 +120,7 @@ pub(crate) fn remove_for_upgrade(
 ) -> Option<ClassicGroup> {
     let mut context = super::find(shard, turn, group.as_str())?;
     context.fail_all_awaited(ErrorCode::RebalanceInProgress);
-    context.cancel_all_timers();
-    context.write_tombstone();
+    context.delete();
     shard.classic.remove(group)
 }
 
@@ -124,7 +136,7 @@ pub(crate) fn create_from_downgrade(
 ) {
     let mut group = ClassicGroup::new(id.clone(), turn.now.wall, &shard.footprint);
     group.generation = generation;
-    let protocol_type: Arc<str> = CONSUMER_PROTOCOL_TYPE.into();
+    let protocol_type: Arc<str> = PROTOCOL_TYPE.into();
     group.protocol_type = Some(Arc::clone(&protocol_type));
     for (id, member) in members {
         group.add(id, &protocol_type, member);
@@ -150,12 +162,5 @@ pub(crate) fn rebalance(
 ) {
     if let Some(mut context) = super::find(shard, turn, group.as_str()) {
         context.rebalance(reason);
-    }
-}
-
-impl GroupContext<'_, '_> {
-    pub(super) fn write_tombstone(&mut self) {
-        let group = self.group.id.clone();
-        self.turn.write(crate::groups::GroupRecord::ClassicGroup { group, value: None });
     }
 }

@@ -3,8 +3,6 @@
 //! The constants are measured allocation sizes, including ids and timers. The coordinator memory
 //! test checks them against the allocator.
 
-use std::mem::size_of;
-
 use bytes::Bytes;
 use kafka_protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 
@@ -12,6 +10,7 @@ use super::group::ClassicGroup;
 use super::member::{Member, Protocols};
 use super::records::{ClassicGroupMember, ClassicGroupValue};
 use crate::MemberId;
+use crate::groups::commands::GROWTH_BYTES_MAX;
 
 /// The soft state of a group without members.
 pub(crate) const GROUP_BYTES: usize = 2_300;
@@ -25,10 +24,6 @@ const PROTOCOL_BYTES: usize = size_of::<(&str, Bytes)>() + 16;
 const RECORD_BYTES: usize = 200;
 /// One member in the group's record.
 const RECORDED_MEMBER_BYTES: usize = size_of::<ClassicGroupMember>() + 60;
-
-/// How much a request of a known member may add while growth is disallowed, because subscriptions
-/// vary slightly between requests.
-const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) fn pending_bytes(id: &MemberId) -> usize {
     PENDING_BYTES + id.as_str().len()
@@ -56,8 +51,6 @@ fn recorded_member_bytes(member: &ClassicGroupMember) -> usize {
 /// True for a new group or member, or for a known member whose subscription is much larger than
 /// before.
 pub(crate) fn join_grows(group: Option<&ClassicGroup>, request: &JoinGroupRequest) -> bool {
-    let metadata_sizes =
-        request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
     let existing = group.and_then(|group| {
         let instance = request.group_instance_id.as_deref();
         let instance = instance.and_then(|instance| group.static_member(instance));
@@ -65,8 +58,13 @@ pub(crate) fn join_grows(group: Option<&ClassicGroup>, request: &JoinGroupReques
         group.member(id)
     });
     existing.is_none_or(|member| {
-        metadata_sizes.sum::<usize>() > protocols_bytes(&member.protocols) + GROWTH_BYTES_MAX
+        requested_bytes(request) > protocols_bytes(&member.protocols) + GROWTH_BYTES_MAX
     })
+}
+
+/// The size of the protocols in a request.
+pub(crate) fn requested_bytes(request: &JoinGroupRequest) -> usize {
+    request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }
 
 /// True if the assignments are much larger than the group's whole current footprint.

@@ -12,13 +12,11 @@ use bytes::Bytes;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{Timestamp, TopicName};
 
-use super::consumer_protocol;
+use super::consumer_protocol::{self, PROTOCOL_TYPE};
 use super::footprint::{GROUP_BYTES, member_bytes, pending_bytes, protocols_bytes};
 use super::member::{Awaiting, Member, PendingMembers, Protocols};
 use crate::footprint::FootprintPart;
 use crate::{Footprint, GroupId, InstanceId, MemberId, java};
-
-pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// The soft state of a classic group.
 #[derive(Debug)]
@@ -140,7 +138,7 @@ impl ClassicGroup {
 
     /// True if the protocol type is `consumer`, so that subscriptions have a known format.
     pub(crate) fn uses_consumer_protocol(&self) -> bool {
-        self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
+        self.protocol_type.as_deref() == Some(PROTOCOL_TYPE)
     }
 
     /// True if a member subscribes to `topic`. A consumer whose subscription cannot be parsed is
@@ -209,7 +207,7 @@ impl ClassicGroup {
         }
         self.leader.get_or_insert_with(|| id.clone());
         self.awaiting_join_count += usize::from(member.is_awaiting_join());
-        count(&mut self.supported_protocols, &member.protocols);
+        increment_protocols(&mut self.supported_protocols, &member.protocols);
         self.remove_pending(&id);
         self.footprint.add(member_bytes(&id, &member) + member.assignment.len());
         self.members.insert(id, member);
@@ -269,7 +267,7 @@ impl ClassicGroup {
     pub(crate) fn set_protocols(&mut self, id: &MemberId, protocols: Protocols) {
         let Some(member) = self.members.get_mut(id) else { return };
         decrement_protocols(&mut self.supported_protocols, &member.protocols);
-        count(&mut self.supported_protocols, &protocols);
+        increment_protocols(&mut self.supported_protocols, &protocols);
         self.footprint.add(protocols_bytes(&protocols));
         self.footprint.subtract(protocols_bytes(&member.protocols));
         member.protocols = protocols;
@@ -390,7 +388,7 @@ impl ClassicGroup {
     }
 }
 
-fn count(counts: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
+fn increment_protocols(counts: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
     for name in protocols.names() {
         *counts.entry(Arc::clone(name)).or_default() += 1;
     }

@@ -11,13 +11,17 @@ use super::context::GroupContext;
 use super::group::State;
 use super::member::{Awaiting, Member, Protocols};
 use super::responses::{self, GenerationResponses};
+use crate::groups::commands::text;
 use crate::groups::{Call, ClassicTimer, Client, GroupReply};
 use crate::machine::Token;
 use crate::{InstanceId, MemberId};
 
 /// From this version on, a new dynamic member first receives a member id and then joins with it
 /// (KIP-394).
-const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+pub(crate) const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+
+/// From this version on, a leader can be instructed to skip the assignment (KIP-814).
+const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 /// The longest that a new member stays in the join phase. This bounds the members left behind by
 /// clients that lose their connection and retry as a new member each time.
@@ -41,7 +45,6 @@ pub(super) struct JoinRequest {
 impl JoinRequest {
     pub(super) fn from_call(call: &Call<JoinGroupRequest>, token: Token) -> Self {
         let request = &call.request;
-        let session_timeout_ms = request.session_timeout_ms;
         Self {
             token,
             version: call.version,
@@ -50,12 +53,8 @@ impl JoinRequest {
             instance: request.group_instance_id.as_deref().map(InstanceId::new),
             protocol_type: Arc::from(request.protocol_type.as_str()),
             protocols: Protocols::from_request(&request.protocols),
-            // Version 0 has no separate rebalance timeout.
-            rebalance_timeout_ms: match call.version {
-                0 => session_timeout_ms,
-                _ => request.rebalance_timeout_ms,
-            },
-            session_timeout_ms,
+            rebalance_timeout_ms: rebalance_timeout_ms(call),
+            session_timeout_ms: request.session_timeout_ms,
             reason: request.reason.as_deref().unwrap_or("not provided").to_owned(),
         }
     }
@@ -78,19 +77,24 @@ impl JoinRequest {
     }
 }
 
+/// Version 0 has no separate rebalance timeout.
+pub(crate) fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
+    match call.version {
+        0 => call.request.session_timeout_ms,
+        _ => call.request.rebalance_timeout_ms,
+    }
+}
+
 impl GroupContext<'_, '_> {
     /// Handles JoinGroup for an existing group.
     pub(super) fn join(&mut self, join: JoinRequest) {
-        let member_id = if join.is_unknown() { "" } else { join.member_id.as_str() };
         if !self.accepts_member(&join.member_id) {
             // This also evicts an existing member if the group exceeds `group.max.size`.
             self.remove(&join.member_id);
-            let error = ErrorCode::GroupMaxSizeReached;
-            self.turn.respond(join.token, responses::join_error("", error));
+            self.reject(&join, "", ErrorCode::GroupMaxSizeReached);
             self.try_complete_join();
         } else if !self.group.supports(&join.protocol_type, &join.protocols) {
-            let error = ErrorCode::InconsistentGroupProtocol;
-            self.turn.respond(join.token, responses::join_error(member_id, error));
+            self.reject(&join, join.member_id.as_str(), ErrorCode::InconsistentGroupProtocol);
         } else if join.is_unknown() {
             self.join_unknown(join);
         } else if self.group.pending.get(join.member_id.as_str()).is_some() {
@@ -102,19 +106,14 @@ impl GroupContext<'_, '_> {
 
     /// Joins a member without an id: a new member or a restarted static member.
     fn join_unknown(&mut self, join: JoinRequest) {
-        let prefix = join.instance.as_ref().map_or(&*join.client.id, InstanceId::as_str);
-        let id = self.new_member_id(prefix);
-        let known = join
-            .instance
-            .as_ref()
-            .and_then(|instance| self.group.static_member(instance.as_str()).cloned());
-        match known {
+        let instance = join.instance.as_ref().map(InstanceId::as_str);
+        let id = self.new_member_id(instance.unwrap_or(&join.client.id));
+        match instance.and_then(|instance| self.group.static_member(instance).cloned()) {
             Some(old) => self.replace_static_member(join, &old, &id),
             None if join.instance.is_some() => self.add_member(join, id),
             None if join.version < MEMBER_ID_REQUIRED_SINCE => self.add_member(join, id),
             None => {
-                let error = ErrorCode::MemberIdRequired;
-                self.turn.respond(join.token, responses::join_error(id.as_str(), error));
+                self.reject(&join, id.as_str(), ErrorCode::MemberIdRequired);
                 self.set_timer(ClassicTimer::Pending(id.clone()), join.session_timeout_ms);
                 if let Some(oldest) = self.group.add_pending(id) {
                     self.cancel_timer(ClassicTimer::Pending(oldest));
@@ -128,9 +127,7 @@ impl GroupContext<'_, '_> {
         if join.instance.is_some() {
             // Static members are never pending, so no valid client sends this. Kafka returns the
             // same error.
-            let error = ErrorCode::UnknownServerError;
-            self.turn.respond(join.token, responses::join_error("", error));
-            return;
+            return self.reject(&join, "", ErrorCode::UnknownServerError);
         }
         let id = join.member_id.clone();
         self.add_member(join, id);
@@ -141,8 +138,7 @@ impl GroupContext<'_, '_> {
         let id = join.member_id.clone();
         let instance = join.instance.as_ref().map(InstanceId::as_str);
         if let Err(error) = self.group.validate_member(id.as_str(), instance) {
-            self.turn.respond(join.token, responses::join_error(id.as_str(), error));
-            return;
+            return self.reject(&join, id.as_str(), error);
         }
         let is_leader = self.group.is_leader(id.as_str());
         let member = self.group.member(id.as_str());
@@ -161,10 +157,7 @@ impl GroupContext<'_, '_> {
                 self.update_member(&id, &join);
                 self.rebalance(&join.reason);
             }
-            State::Empty => {
-                let error = ErrorCode::UnknownMemberId;
-                self.turn.respond(join.token, responses::join_error(id.as_str(), error));
-            }
+            State::Empty => self.reject(&join, id.as_str(), ErrorCode::UnknownMemberId),
         }
     }
 
@@ -180,7 +173,7 @@ impl GroupContext<'_, '_> {
     }
 
     /// Updates a member from its request and marks it as awaiting the JoinGroup response.
-    pub(super) fn update_member(&mut self, id: &MemberId, join: &JoinRequest) {
+    fn update_member(&mut self, id: &MemberId, join: &JoinRequest) {
         self.group.set_protocols(id, join.protocols.clone());
         if let Some(member) = self.group.member_mut(id.as_str()) {
             member.rebalance_timeout_ms = join.rebalance_timeout_ms;
@@ -220,20 +213,14 @@ impl GroupContext<'_, '_> {
         let id = uuid::Uuid::from_bytes(self.turn.new_id().to_bytes());
         MemberId::new(&format!("{prefix}-{}", id.hyphenated()))
     }
-}
 
-/// From this version on, a leader can be instructed to skip the assignment (KIP-814).
-const SKIP_ASSIGNMENT_SINCE: i16 = 9;
+    fn reject(&mut self, join: &JoinRequest, member_id: &str, error: ErrorCode) {
+        self.turn.respond(join.token, responses::join_error(member_id, error));
+    }
 
-impl GroupContext<'_, '_> {
     /// Handles a known instance id that joins without a member id. The previous member id is
     /// fenced.
-    pub(super) fn replace_static_member(
-        &mut self,
-        request: JoinRequest,
-        old: &MemberId,
-        new: &MemberId,
-    ) {
+    fn replace_static_member(&mut self, request: JoinRequest, old: &MemberId, new: &MemberId) {
         let old_leader = self.group.leader.clone();
         self.fail_awaited(old, ErrorCode::FencedInstanceId);
         self.cancel_timer(ClassicTimer::Session(old.clone()));
@@ -269,7 +256,7 @@ impl GroupContext<'_, '_> {
         } else {
             // A restarted leader must not compute an assignment, so report its old id as the
             // leader.
-            response.leader = old_leader.as_ref().map(responses::member).unwrap_or_default();
+            response.leader = old_leader.map(|leader| text(leader.as_str())).unwrap_or_default();
         }
         self.turn.respond(request.token, GroupReply::Join(response));
     }

@@ -34,7 +34,7 @@ pub(super) mod consumer_protocol;
 mod context;
 pub(crate) mod footprint;
 pub(crate) mod group;
-mod join;
+pub(super) mod join;
 pub(crate) mod member;
 mod offsets;
 mod rebalance;
@@ -145,12 +145,10 @@ pub(super) fn expired(
 }
 
 fn validate_join(shard: &GroupShard, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
-    let settings = &shard.settings;
-    let allowed = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    if !allowed.contains(&request.session_timeout_ms) {
+    if !shard.settings.allows_session_timeout(request.session_timeout_ms) {
         return Err(ErrorCode::InvalidSessionTimeout);
     }
     Ok(())

@@ -127,8 +127,7 @@ pub(crate) fn delete(
     if context.group.state != State::Empty {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    context.cancel_all_timers();
-    context.write_tombstone();
+    context.delete();
     shard.classic.remove(id);
     Ok(())
 }

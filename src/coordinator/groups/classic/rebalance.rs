@@ -69,9 +69,7 @@ impl GroupContext<'_, '_> {
                 let delay_ms =
                     self.settings.group_initial_rebalance_delay_ms.min(wait.remaining_ms);
                 let remaining_ms = (wait.remaining_ms - wait.delay_ms).max(0);
-                self.group.initial_delay =
-                    Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
-                self.set_timer(ClassicTimer::Join, delay_ms);
+                self.delay_join(delay_ms, remaining_ms);
             }
             Some(_) | None => self.complete_join(),
         }
@@ -111,6 +109,10 @@ impl GroupContext<'_, '_> {
             return self.complete_join();
         }
         let remaining_ms = self.group.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
+        self.delay_join(delay_ms, remaining_ms);
+    }
+
+    fn delay_join(&mut self, delay_ms: i32, remaining_ms: i32) {
         self.group.initial_delay =
             Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
         self.set_timer(ClassicTimer::Join, delay_ms);
@@ -156,9 +158,7 @@ impl GroupContext<'_, '_> {
             self.renew_session(&id);
         }
     }
-}
 
-impl GroupContext<'_, '_> {
     /// Handles SyncGroup for an existing group.
     pub(super) fn sync(&mut self, request: &SyncGroupRequest, token: Token) {
         let id = match self.validate_sync(request) {
@@ -182,8 +182,7 @@ impl GroupContext<'_, '_> {
                 self.turn.respond(token, generation.sync_response(assignment.unwrap_or_default()));
             }
             State::PreparingRebalance | State::Empty => {
-                let error = ErrorCode::RebalanceInProgress;
-                self.turn.respond(token, responses::sync_error(error));
+                self.turn.respond(token, responses::sync_error(ErrorCode::RebalanceInProgress));
             }
         }
     }

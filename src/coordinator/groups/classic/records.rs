@@ -15,9 +15,7 @@ use super::context::GroupContext;
 use super::group::{ClassicGroup, State};
 use super::member::{Member, Protocols};
 use crate::groups::record_codec::RecordValue;
-use crate::groups::{
-    ClassicTimer, Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup,
-};
+use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
 use crate::{Footprint, GroupId, InstanceId, MemberId};
 
 wire_structs! {
@@ -110,29 +108,14 @@ pub(crate) fn loaded(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
             shard.classic.insert(id.clone(), restore_group(id, value, &shard.footprint));
         }
     }
-    let settings = Arc::clone(&shard.settings);
-    let metrics = Arc::clone(&shard.metrics);
-    for group in shard.classic.values_mut() {
-        let mut context = GroupContext { group, turn, settings: &settings, metrics: &metrics };
+    let GroupShard { classic, settings, metrics, .. } = shard;
+    for group in classic.values_mut() {
+        let mut context = GroupContext { group, turn, settings, metrics };
         for id in context.group.member_ids() {
             context.renew_session(&id);
         }
         if context.group.members().len() > settings.group_max_size {
             context.prepare_rebalance("group exceeds group.max.size");
-        }
-    }
-}
-
-impl GroupContext<'_, '_> {
-    pub(super) fn cancel_all_timers(&mut self) {
-        self.cancel_timer(ClassicTimer::Join);
-        self.cancel_timer(ClassicTimer::Sync);
-        for id in self.group.member_ids() {
-            self.cancel_timer(ClassicTimer::Session(id));
-        }
-        let pending: Vec<_> = self.group.pending.iter().cloned().collect();
-        for id in pending {
-            self.cancel_timer(ClassicTimer::Pending(id));
         }
     }
 }
@@ -156,8 +139,7 @@ pub(crate) fn restore_group(
     let protocol = group.protocol.clone().unwrap_or_else(|| Arc::from(""));
     for member in &value.members {
         if !group.has_member(member.member_id.as_str()) {
-            let restore_group = restore_member(member, &protocol);
-            group.add(member.member_id.clone(), &protocol_type, restore_group);
+            group.add(member.member_id.clone(), &protocol_type, restore_member(member, &protocol));
         }
     }
     let is_empty = value.members.is_empty();
@@ -172,13 +154,13 @@ fn restore_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
         Client { id: value.client_id.as_str().into(), host: value.client_host.as_str().into() };
     let protocols = Protocols::new([(Arc::clone(protocol), value.subscription.clone())]);
     // Records written by Kafka before 0.10.1 have no separate rebalance timeout.
-    let has_own_timeout = value.rebalance_timeout_ms != -1;
+    let rebalance_timeout_ms = match value.rebalance_timeout_ms {
+        -1 => value.session_timeout_ms,
+        own => own,
+    };
     Member {
         instance: value.group_instance_id.clone(),
-        rebalance_timeout_ms: match has_own_timeout {
-            true => value.rebalance_timeout_ms,
-            false => value.session_timeout_ms,
-        },
+        rebalance_timeout_ms,
         session_timeout_ms: value.session_timeout_ms,
         assignment: value.assignment.clone(),
         ..Member::new(client, protocols)

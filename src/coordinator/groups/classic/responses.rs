@@ -1,8 +1,6 @@
 //! Builds responses, also that of DescribeGroups, in their newest version. The front end drops the
 //! fields that an older version lacks.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -12,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::{ClassicGroup, State};
 use super::member::Member;
-use crate::groups::commands::text;
+use crate::groups::commands::{code_of, text};
 use crate::groups::{GroupReply, GroupShard};
 use crate::{GroupId, MemberId};
 
@@ -29,9 +27,9 @@ impl GenerationResponses {
     pub(super) fn of(group: &ClassicGroup) -> Self {
         Self {
             number: group.generation,
-            protocol_type: shared(group.protocol_type.as_ref()),
-            protocol: shared(group.protocol.as_ref()),
-            leader: group.leader.as_ref().map(member).unwrap_or_default(),
+            protocol_type: group.protocol_type.as_deref().map(text),
+            protocol: group.protocol.as_deref().map(text),
+            leader: group.leader.as_ref().map(|leader| text(leader.as_str())).unwrap_or_default(),
         }
     }
 
@@ -42,7 +40,7 @@ impl GenerationResponses {
             .with_protocol_type(self.protocol_type.clone())
             .with_protocol_name(self.protocol.clone())
             .with_leader(self.leader.clone())
-            .with_member_id(member(id))
+            .with_member_id(text(id.as_str()))
     }
 
     /// The SyncGroup response that carries a member's assignment.
@@ -60,7 +58,7 @@ pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember
     let described = group.members().map(|(id, state)| {
         let instance = state.instance.as_ref();
         JoinGroupResponseMember::default()
-            .with_member_id(member(id))
+            .with_member_id(text(id.as_str()))
             .with_group_instance_id(instance.map(|instance| text(instance.as_str())))
             .with_metadata(group.subscription_of(state))
     });
@@ -81,19 +79,7 @@ pub(crate) fn sync_error(error: ErrorCode) -> GroupReply {
 }
 
 pub(crate) fn heartbeat(outcome: Result<(), ErrorCode>) -> GroupReply {
-    GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(code(outcome)))
-}
-
-pub(super) fn code(outcome: Result<(), ErrorCode>) -> i16 {
-    outcome.map_or_else(|error| error.number(), |()| 0)
-}
-
-pub(super) fn member(id: &MemberId) -> StrBytes {
-    text(id.as_str())
-}
-
-fn shared(name: Option<&Arc<str>>) -> Option<StrBytes> {
-    name.map(|name| text(name))
+    GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(code_of(outcome)))
 }
 
 /// Describes a classic group. Subscriptions and the protocol are included only while it is

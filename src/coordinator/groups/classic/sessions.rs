@@ -9,9 +9,8 @@ use kafka_protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupRe
 
 use super::context::GroupContext;
 use super::group::State;
-use super::responses;
 use crate::MemberId;
-use crate::groups::commands::text;
+use crate::groups::commands::{code_of, text};
 use crate::groups::{Call, GroupReply};
 
 /// The first version with a list of members in the request and response.
@@ -35,7 +34,7 @@ pub(crate) fn leave_response(
         MemberResponse::default()
             .with_member_id(text(&member.member_id))
             .with_group_instance_id(member.group_instance_id.as_deref().map(text))
-            .with_error_code(responses::code(outcome(member)))
+            .with_error_code(code_of(outcome(member)))
     });
     let described: Vec<_> = described.collect();
     let response = LeaveGroupResponse::default();
@@ -84,9 +83,7 @@ impl GroupContext<'_, '_> {
         self.remove(&id);
         Ok(())
     }
-}
 
-impl GroupContext<'_, '_> {
     /// Renews the member's session. Fails with `REBALANCE_IN_PROGRESS` if the member must rejoin.
     pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let instance = request.group_instance_id.as_deref();

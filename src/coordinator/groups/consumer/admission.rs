@@ -14,6 +14,7 @@ use super::member::{
     STATIC_LEAVE_EPOCH,
 };
 use super::partitions::{self, contains};
+use crate::groups::commands::is_set;
 use crate::groups::{Call, GroupSettings};
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -30,6 +31,13 @@ pub(crate) enum AdmittedMember {
 }
 
 impl AdmittedMember {
+    pub(crate) fn existing_or_new(group: &ConsumerGroup, id: MemberId) -> Self {
+        match group.member_with_id(id.as_str()) {
+            Some((id, _)) => Self::Existing(id.clone()),
+            None => Self::New(id),
+        }
+    }
+
     /// The member id that applies after this request.
     pub(crate) fn id(&self) -> &MemberId {
         match self {
@@ -56,19 +64,19 @@ pub(super) fn admit(
 ) -> Result<AdmittedMember, HeartbeatError> {
     let request = caller.request;
     let Some(group) = group else { return Ok(AdmittedMember::New(caller.member.clone())) };
-    check_size(settings, group, caller)?;
+    if !has_room(settings, group, caller.member.as_str(), request.instance_id.as_deref()) {
+        return Err(HeartbeatError::GroupFull(settings.consumer_max_size));
+    }
     let admitted = match request.instance_id.as_deref() {
         Some(instance) => admit_static(group, &InstanceId::new(instance), caller)?,
         None => admit_dynamic(group, caller)?,
     };
-    let known = match &admitted {
-        AdmittedMember::Existing(id) | AdmittedMember::Replaces { old: id, .. } => {
-            group.member(id.as_str())
-        }
-        AdmittedMember::New(_) => None,
-    };
-    if let Some(member) = known {
-        check_state(member, request)?;
+    if let AdmittedMember::Existing(id) | AdmittedMember::Replaces { old: id, .. } = &admitted
+        && let Some(member) = group.member(id.as_str())
+        && member.current.state == MemberState::Unknown
+        && !request.topic_partitions.as_ref().is_some_and(Vec::is_empty)
+    {
+        return Err(HeartbeatError::UnknownState);
     }
     Ok(admitted)
 }
@@ -84,20 +92,15 @@ pub(super) fn leaving_member<'a>(
     }
 }
 
-fn check_size(
+/// False if the group has reached `group.consumer.max.size`, and the sender would be a new member.
+pub(crate) fn has_room(
     settings: &GroupSettings,
     group: &ConsumerGroup,
-    caller: &Caller<'_>,
-) -> Result<(), HeartbeatError> {
-    let max = settings.consumer_max_size;
-    let instance = caller.request.instance_id.as_deref();
-    let is_known = instance.is_some_and(|instance| group.static_member(instance).is_some())
-        || group.member(caller.member.as_str()).is_some();
-    if group.members().len() >= max && !is_known {
-        Err(HeartbeatError::GroupFull(max))
-    } else {
-        Ok(())
-    }
+    member: &str,
+    instance: Option<&str>,
+) -> bool {
+    group.members().len() < settings.consumer_max_size
+        || group.known_member(member, instance).is_some()
 }
 
 fn admit_dynamic(
@@ -128,10 +131,7 @@ fn admit_static(
     }
     match group.static_member(instance.as_str()) {
         // As in Kafka, a known member id is accepted even if that member has no such instance id.
-        None => Ok(match group.member_with_id(caller.member.as_str()) {
-            Some((id, _)) => AdmittedMember::Existing(id.clone()),
-            None => AdmittedMember::New(caller.member.clone()),
-        }),
+        None => Ok(AdmittedMember::existing_or_new(group, caller.member.clone())),
         Some((owner, member)) if !member.has_left_temporarily() && !member.is_classic() => {
             Err(HeartbeatError::UnreleasedInstance {
                 instance: instance.clone(),
@@ -181,27 +181,11 @@ fn owns_only_assigned(
     request: &ConsumerGroupHeartbeatRequest,
     current: &CurrentAssignment,
 ) -> bool {
-    match &request.topic_partitions {
-        None => false,
-        Some(owned) => {
-            // As in Kafka, a topic counts even if it is listed without partitions.
-            let topics: HashSet<_> =
-                partitions::topics(&current.assigned).map(TopicId::to_bytes).collect();
-            owned.iter().all(|topic| topics.contains(topic.topic_id.as_bytes()))
-                && partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
-        }
-    }
-}
-
-fn check_state(
-    member: &Member,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), HeartbeatError> {
-    let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
-    if member.current.state == MemberState::Unknown && !owns_nothing {
-        return Err(HeartbeatError::UnknownState);
-    }
-    Ok(())
+    let Some(owned) = &request.topic_partitions else { return false };
+    // As in Kafka, a topic counts even if it is listed without partitions.
+    let topics: HashSet<_> = partitions::topics(&current.assigned).map(TopicId::to_bytes).collect();
+    owned.iter().all(|topic| topics.contains(topic.topic_id.as_bytes()))
+        && partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
 }
 
 fn unknown_member(caller: &Caller<'_>) -> HeartbeatError {
@@ -232,11 +216,10 @@ fn check_names(call: &Call<ConsumerGroupHeartbeatRequest>) -> Result<(), Heartbe
     let has_id = call.version >= CLIENT_GENERATED_IDS_SINCE
         || request.member_epoch > JOIN_EPOCH
         || request.member_epoch == LEAVE_EPOCH;
-    require(!has_id || !is_blank(&request.member_id), "MemberId can't be empty.")?;
-    require(!is_blank(&request.group_id), "GroupId can't be empty.")?;
-    let is_set = |name: Option<&str>| name.is_none_or(|name| !is_blank(name));
-    require(is_set(request.instance_id.as_deref()), "InstanceId can't be empty.")?;
-    require(is_set(request.rack_id.as_deref()), "RackId can't be empty.")
+    require(!has_id || is_set(&request.member_id), "MemberId can't be empty.")?;
+    require(is_set(&request.group_id), "GroupId can't be empty.")?;
+    require(request.instance_id.as_deref().is_none_or(is_set), "InstanceId can't be empty.")?;
+    require(request.rack_id.as_deref().is_none_or(is_set), "RackId can't be empty.")
 }
 
 fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
@@ -272,11 +255,6 @@ fn check_assignor(
 
 fn require(holds: bool, otherwise: &'static str) -> Result<(), HeartbeatError> {
     if holds { Ok(()) } else { Err(HeartbeatError::InvalidRequest(otherwise)) }
-}
-
-/// As in Kafka, a string of only whitespace counts as empty.
-fn is_blank(name: &str) -> bool {
-    name.trim().is_empty()
 }
 
 /// Each variant maps to a Kafka error code and a message for the client's log. The message equals

@@ -6,12 +6,11 @@ use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid as WireUuid;
 
 use super::group::ConsumerGroup;
 use super::member::Member;
-use super::partitions::TopicIdPartition;
-use crate::groups::commands::text;
+use super::partitions::{TopicIdPartition, by_existing_topic};
+use crate::groups::commands::{text, wire_id};
 use crate::groups::{GroupShard, GroupTurn, check_response_size};
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -22,14 +21,13 @@ const CONSUMER: i8 = 1;
 
 /// Builds the v1 response; v0 lacks `member_type`.
 pub(crate) fn describe(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
-    let response = DescribedGroup::default()
-        .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
+    let response = DescribedGroup::default().with_group_id(text(id.as_str()).into());
     let Some(group) = turn.consumer_group(id) else { return response };
-    if let Err(error) = check_response_size(turn, id.as_str(), response_bytes(turn.image, group)) {
+    let bytes = group.members().map(|(id, member)| member_bytes(turn.image, group, id, member));
+    if let Err(error) = check_response_size(turn, id.as_str(), bytes.sum()) {
         return response.with_error_code(error.number());
     }
-    let assignors = &shard.settings.consumer_assignors;
-    let assignor = group.preferred_assignor(assignors).or(assignors.first().map(String::as_str));
+    let assignor = group.assignor(&shard.settings.consumer_assignors);
     let members =
         group.members().map(|(id, member)| describe_member(turn.image, group, id, member));
     response
@@ -40,11 +38,7 @@ pub(crate) fn describe(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -
         .with_members(members.collect())
 }
 
-/// Estimates the memory of the response, which repeats topic names for each member.
-fn response_bytes(image: &Image, group: &ConsumerGroup) -> usize {
-    group.members().map(|(id, member)| member_bytes(image, group, id, member)).sum()
-}
-
+/// Estimates a member's part of the response, which repeats the topic names for each.
 fn member_bytes(image: &Image, group: &ConsumerGroup, id: &MemberId, member: &Member) -> usize {
     let names =
         member.topics().iter().map(|topic| size_of::<WireTopicName>() + topic.as_str().len());
@@ -83,21 +77,12 @@ fn describe_member(
         .with_member_type(if member.is_classic() { CLASSIC } else { CONSUMER })
 }
 
-/// Omits deleted topics, whose names are unknown.
 fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
-    let topics = partitions
-        .chunk_by(|a, b| a.topic == b.topic)
-        .filter_map(|chunk| describe_topic(image, chunk));
+    let topics = by_existing_topic(image, partitions).map(|(topic, indexes)| {
+        TopicPartitions::default()
+            .with_topic_id(wire_id(topic.id))
+            .with_topic_name(text(topic.name.as_str()).into())
+            .with_partitions(indexes)
+    });
     Assignment::default().with_topic_partitions(topics.collect())
-}
-
-/// `chunk` has the partitions of one topic. Returns `None` if it has been deleted.
-fn describe_topic(image: &Image, chunk: &[TopicIdPartition]) -> Option<TopicPartitions> {
-    let topic = image.topic_by_id(chunk[0].topic)?;
-    let partitions = chunk.iter().map(|at| at.partition.get()).collect();
-    let topic_partitions = TopicPartitions::default()
-        .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
-        .with_topic_name(WireTopicName(text(topic.name.as_str())))
-        .with_partitions(partitions);
-    Some(topic_partitions)
 }

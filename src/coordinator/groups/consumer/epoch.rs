@@ -27,16 +27,10 @@ pub(super) enum Bump {
     IfTopicsChanged,
 }
 
-impl Bump {
-    pub(crate) fn when(changed: bool) -> Self {
-        if changed { Self::Always } else { Self::IfTopicsChanged }
-    }
-}
-
 /// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
 pub(super) fn refresh(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
     let Some(group) = turn.consumer_group(id) else { return };
-    let topics = || group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let topics = || group.existing_topics(turn.image);
     let leaders =
         Locality::of(turn.image, group).map(|racks| metadata_hash::of_leaders(&racks, topics()));
     let metadata_hash = metadata_hash::of_group(turn.image, topics()) ^ leaders.unwrap_or(0);
@@ -137,7 +131,7 @@ pub(crate) fn image_changed(shard: &mut GroupShard, turn: &GroupTurn<'_>) {
         if let HardGroup::Consumer(group) = group
             && is_affected(group, &before, &turn.image.topics)
         {
-            request_refresh(shard, id);
+            soft_state(shard, id).refresh_metadata = true;
         }
     }
 }
@@ -150,14 +144,5 @@ pub(super) fn record_topics(shard: &mut GroupShard, turn: &GroupTurn<'_>) -> Top
 }
 
 fn is_affected(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
-    let has_changed = |name: &TopicName| match (before.get(name), after.get(name)) {
-        (Some(before), Some(after)) => !Arc::ptr_eq(before, after),
-        (None, None) => false,
-        (Some(_), None) | (None, Some(_)) => true,
-    };
-    group.topics().any(|(name, _)| has_changed(name))
-}
-
-fn request_refresh(shard: &mut GroupShard, id: &GroupId) {
-    super::soft_state(shard, id).refresh_metadata = true;
+    group.topics().any(|name| before.get(name).map(Arc::as_ptr) != after.get(name).map(Arc::as_ptr))
 }

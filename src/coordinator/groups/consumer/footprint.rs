@@ -3,16 +3,15 @@
 //! The constants are measured allocation sizes, including ids and timers. The coordinator memory
 //! test checks them against the allocator.
 
-use std::mem::size_of;
-
 use highwater_types::TopicName;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, JoinGroupRequest};
 
 use super::group::ConsumerGroup;
 use super::member::{CurrentAssignment, JOIN_EPOCH, Member};
-use super::partitions::{AssignedPartition, TopicIdPartition};
+use super::partitions::AssignedPartition;
 use super::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::MemberId;
+use crate::groups::commands::GROWTH_BYTES_MAX;
 
 /// A group without members.
 pub(crate) const GROUP_BYTES: usize = 3_500;
@@ -24,10 +23,6 @@ const TOPIC_BYTES: usize = size_of::<TopicName>() + 8;
 const ASSIGNED_PARTITION_BYTES: usize = size_of::<AssignedPartition>() + 48;
 /// One resolved regular expression.
 const RESOLVED_BYTES: usize = 200;
-
-/// How much a request of a known member may add while growth is disallowed, because subscriptions
-/// vary slightly between requests.
-const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) fn member_bytes(id: &MemberId, member: &Member) -> usize {
     let Member { subscription, current } = member;
@@ -52,10 +47,6 @@ pub(crate) fn current_bytes(current: &CurrentAssignment) -> usize {
     (current.assigned.len() + current.pending_revocation.len()) * ASSIGNED_PARTITION_BYTES
 }
 
-pub(crate) fn target_bytes(target: &[TopicIdPartition]) -> usize {
-    size_of_val(target)
-}
-
 pub(crate) fn resolved_bytes(pattern: &str, resolved: &RegularExpressionValue) -> usize {
     RESOLVED_BYTES + pattern.len() + resolved.topics.len() * TOPIC_BYTES
 }
@@ -66,12 +57,9 @@ pub(crate) fn heartbeat_grows(
     group: Option<&ConsumerGroup>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> bool {
-    let known = group.and_then(|group| {
-        let instance = request.instance_id.as_deref();
-        let instance = instance.and_then(|instance| group.static_member(instance));
-        instance.or_else(|| group.member_with_id(&request.member_id))
-    });
-    let Some((_, member)) = known else { return request.member_epoch == JOIN_EPOCH };
+    let instance = request.instance_id.as_deref();
+    let known = group.and_then(|group| group.known_member(&request.member_id, instance));
+    let Some(member) = known else { return request.member_epoch == JOIN_EPOCH };
     let names = request.subscribed_topic_names.iter().flatten();
     let names: usize = names.map(|name| TOPIC_BYTES + name.len()).sum();
     let pattern = request.subscribed_topic_regex.as_deref().map_or(0, str::len);
@@ -81,10 +69,7 @@ pub(crate) fn heartbeat_grows(
 /// Like [`heartbeat_grows`], for a classic member of a consumer group.
 pub(crate) fn join_grows(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let instance = request.group_instance_id.as_deref();
-    let instance = instance.and_then(|instance| group.static_member(instance));
-    let Some((_, member)) = instance.or_else(|| group.member_with_id(&request.member_id)) else {
-        return true;
-    };
+    let Some(member) = group.known_member(&request.member_id, instance) else { return true };
     let metadata_sizes =
         request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
     metadata_sizes.sum::<usize>() > subscription_bytes(&member.subscription) + GROWTH_BYTES_MAX

@@ -6,7 +6,9 @@
 //! (measured with 10,000 of each), and the group another 3.5 KiB. Members share topic names.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
+use highwater_metadata::{Image, Topic};
 use highwater_types::{Timestamp, TopicName};
 
 use super::footprint;
@@ -40,7 +42,7 @@ pub struct ConsumerGroup {
     assignors: BTreeMap<String, usize>,
     /// The number of classic members, and how many of them support each protocol.
     classic_members: usize,
-    classic_protocols: HashMap<String, usize>,
+    classic_protocols: BTreeMap<String, usize>,
     /// The estimated memory used by members, target assignments and resolved expressions.
     bytes: usize,
 }
@@ -57,9 +59,9 @@ pub(crate) struct TargetAssignment {
 
 /// The number of members that name a topic, and of resolved regular expressions that match it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Subscribers {
-    pub(crate) by_name: usize,
-    pub(crate) by_pattern: usize,
+struct Subscribers {
+    by_name: usize,
+    by_pattern: usize,
 }
 
 #[derive(Debug)]
@@ -137,6 +139,12 @@ impl ConsumerGroup {
         self.member_with_id(self.static_members.get(instance)?.as_str())
     }
 
+    /// The member that has the instance id of a request, or else its member id.
+    pub(crate) fn known_member(&self, id: &str, instance: Option<&str>) -> Option<&Member> {
+        let by_instance = instance.and_then(|instance| self.static_member(instance));
+        by_instance.map(|(_, member)| member).or_else(|| self.member(id))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -146,8 +154,16 @@ impl ConsumerGroup {
     }
 
     /// The topics subscribed to by name or regular expression, including names that do not exist.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = (&TopicName, Subscribers)> {
-        self.topics.iter().map(|(name, subscribers)| (name, *subscribers))
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.topics.keys()
+    }
+
+    /// The subscribed topics that exist.
+    pub(crate) fn existing_topics<'a>(
+        &'a self,
+        image: &'a Image,
+    ) -> impl Iterator<Item = &'a Arc<Topic>> {
+        self.topics().filter_map(|name| image.topic(name.as_str()))
     }
 
     pub(crate) fn is_subscribed(&self, topic: &TopicName) -> bool {
@@ -174,12 +190,10 @@ impl ConsumerGroup {
         named.iter().chain(matched.filter(move |topic| named.binary_search(topic).is_err()))
     }
 
-    /// The assignor that most members request, with ties broken by the order of `supported`. `None`
-    /// if no member requests one.
-    pub(crate) fn preferred_assignor<'a>(&self, supported: &'a [String]) -> Option<&'a str> {
-        let votes = |name: &&String| self.assignors.get(*name).copied().unwrap_or(0);
-        let first_of_most = supported.iter().rev().max_by_key(votes)?;
-        (votes(&first_of_most) > 0).then_some(first_of_most.as_str())
+    /// The first of `supported` among those that the most members request.
+    pub(crate) fn assignor<'a>(&self, supported: &'a [String]) -> Option<&'a str> {
+        let by_votes = supported.iter().rev().max_by_key(|name| self.assignors.get(*name));
+        by_votes.map(String::as_str)
     }
 
     /// True if all members subscribe to the same topic names, or all to the same regular expression
@@ -256,12 +270,12 @@ impl ConsumerGroup {
 
     /// Sets a member's target assignment, or removes it if `target` is `None`.
     pub(crate) fn set_target(&mut self, id: &MemberId, target: Option<Target>) {
-        self.bytes += target.as_deref().map_or(0, footprint::target_bytes);
+        self.bytes += target.as_deref().map_or(0, size_of_val);
         let old = match target {
             Some(target) => self.target.members.insert(id.clone(), target),
             None => self.target.members.remove(id),
         };
-        self.bytes -= old.as_deref().map_or(0, footprint::target_bytes);
+        self.bytes -= old.as_deref().map_or(0, size_of_val);
     }
 
     fn ensure_member(&mut self, id: &MemberId) {
@@ -349,11 +363,8 @@ impl ConsumerGroup {
         if let Some(classic) = &subscription.classic {
             self.classic_members -= 1;
             for (protocol, _) in &classic.supported_protocols {
-                if let Some(count) = self.classic_protocols.get_mut(protocol) {
-                    *count -= 1;
-                }
+                decrement(&mut self.classic_protocols, protocol);
             }
-            self.classic_protocols.retain(|_, count| *count > 0);
         }
     }
 

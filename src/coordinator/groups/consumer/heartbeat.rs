@@ -6,15 +6,15 @@
 
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid as WireUuid;
 
 use super::admission::{self, AdmittedMember, Caller, HeartbeatError};
 use super::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, AssignedPartition};
 use super::timers::GroupTimeouts;
 use super::{fencing, reconciliation, subscription, target_assignment};
+use crate::groups::commands::{text, wire_id};
 use crate::groups::{Call, ConsumerTimer, GroupShard, GroupTurn};
+use crate::pattern::{WorkBudget, topics_matching};
 use crate::{GroupId, MemberId};
 
 type Request = ConsumerGroupHeartbeatRequest;
@@ -64,16 +64,14 @@ pub(crate) fn join_or_stay(
         .with_heartbeat_interval_ms(limits.heartbeat_interval_ms))
 }
 
-/// Rejects an invalid regular expression before any record is written. The sender is validated
-/// first.
+/// Rejects a regular expression that is invalid or too expensive, before any record is written. The
+/// sender is validated first. An expression that a member already has is not checked again.
 pub(crate) fn check_pattern(
     shard: &mut GroupShard,
     turn: &GroupTurn<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {
-    if caller.request.subscribed_topic_regex.is_none() {
-        return Ok(());
-    }
+    let Some(pattern) = caller.request.subscribed_topic_regex.as_deref() else { return Ok(()) };
     let existing = turn.consumer_group(caller.group);
     match existing {
         Some(_) => drop(admission::admit(&shard.settings, existing, caller)?),
@@ -81,7 +79,12 @@ pub(crate) fn check_pattern(
         // The request will fail anyway, because the group does not exist.
         None => return Ok(()),
     }
-    subscription::check_pattern(shard, turn.image, existing, caller.request)
+    if !pattern.is_empty() && existing.is_none_or(|group| group.pattern_subscribers(pattern) == 0) {
+        let topics = topics_matching(pattern, turn.image, &mut WorkBudget::for_patterns(1));
+        let topics = topics.map_err(HeartbeatError::InvalidPattern)?;
+        shard.consumer_topics.checked_pattern = Some((pattern.to_owned(), topics));
+    }
+    Ok(())
 }
 
 /// True for a full request, which a member sends when it joins or after an error or timeout.
@@ -97,21 +100,19 @@ fn heartbeat_response(
     id: &MemberId,
     include_assignment: bool,
 ) -> Response {
-    let response = Response::default().with_member_id(Some(StrBytes::from_string(id.to_string())));
+    let response = Response::default().with_member_id(Some(text(id.as_str())));
     let Some(member) = turn.consumer_member(group, id) else { return response };
     let assignment = include_assignment.then(|| assignment(&member.current.assigned));
     response.with_member_epoch(member.current.epoch).with_assignment(assignment)
 }
 
 fn assignment(assigned: &[AssignedPartition]) -> Assignment {
-    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic_partitions);
+    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(|chunk| {
+        TopicPartitions::default()
+            .with_topic_id(wire_id(chunk[0].id.topic))
+            .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
+    });
     Assignment::default().with_topic_partitions(topics.collect())
-}
-
-fn topic_partitions(chunk: &[AssignedPartition]) -> TopicPartitions {
-    TopicPartitions::default()
-        .with_topic_id(WireUuid::from_bytes(chunk[0].id.topic.to_bytes()))
-        .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
 }
 
 /// Handles a heartbeat that leaves the group. Returns the member that the caller must remove, or

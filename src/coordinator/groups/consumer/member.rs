@@ -13,37 +13,17 @@ pub(crate) const LEAVE_EPOCH: i32 = -1;
 /// rejoins.
 pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// The reconciliation state of a member (Kafka's `MemberState`).
+/// The reconciliation state of a member. The discriminants are those of Kafka's `MemberState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
     /// The member owns its full target assignment for its epoch.
-    Stable,
+    Stable = 0,
     /// The member must revoke partitions before it can move to the next epoch.
-    UnrevokedPartitions,
+    UnrevokedPartitions = 1,
     /// The member waits for other members to release partitions.
-    UnreleasedPartitions,
+    UnreleasedPartitions = 2,
     /// A state written by a newer Kafka version. The member must rejoin.
-    Unknown,
-}
-
-impl MemberState {
-    pub(crate) fn from_record(state: i8) -> Self {
-        match state {
-            0 => Self::Stable,
-            1 => Self::UnrevokedPartitions,
-            2 => Self::UnreleasedPartitions,
-            _ => Self::Unknown,
-        }
-    }
-
-    pub(crate) fn to_record(self) -> i8 {
-        match self {
-            Self::Stable => 0,
-            Self::UnrevokedPartitions => 1,
-            Self::UnreleasedPartitions => 2,
-            Self::Unknown => 127,
-        }
-    }
+    Unknown = 127,
 }
 
 /// The current assignment of a member (record type 8).
@@ -77,11 +57,13 @@ impl CurrentAssignment {
     }
 
     pub(crate) fn from_record(value: &CurrentAssignmentValue) -> Self {
+        use MemberState::{Stable, Unknown, UnreleasedPartitions, UnrevokedPartitions};
         let epoch = value.member_epoch;
+        let mut known = [Stable, UnrevokedPartitions, UnreleasedPartitions].into_iter();
         Self {
             epoch,
             previous_epoch: value.previous_member_epoch,
-            state: MemberState::from_record(value.state),
+            state: known.find(|state| *state as i8 == value.state).unwrap_or(Unknown),
             assigned: partitions::assigned_from_record(&value.assigned_partitions, epoch),
             pending_revocation: partitions::assigned_from_record(
                 &value.partitions_pending_revocation,
@@ -94,7 +76,7 @@ impl CurrentAssignment {
         CurrentAssignmentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: self.state.to_record(),
+            state: self.state as i8,
             assigned_partitions: partitions::assigned_to_record(&self.assigned),
             partitions_pending_revocation: partitions::assigned_to_record(&self.pending_revocation),
         }
@@ -165,15 +147,10 @@ pub fn pattern(subscription: &ConsumerMemberValue) -> Option<&str> {
 /// The metadata of a member before its first request.
 pub(crate) fn empty_subscription() -> ConsumerMemberValue {
     ConsumerMemberValue {
-        instance_id: None,
-        rack_id: None,
-        client_id: String::new(),
-        client_host: String::new(),
-        subscribed_topic_names: Vec::new(),
         subscribed_topic_regex: Some(String::new()),
         rebalance_timeout_ms: -1,
-        server_assignor: None,
         classic: None,
+        ..ConsumerMemberValue::default()
     }
 }
 

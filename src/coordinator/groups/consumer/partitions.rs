@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use highwater_metadata::{Image, Topic};
 use highwater_types::{PartitionIndex, TopicId};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as ReportedTopic;
 
@@ -53,6 +54,17 @@ pub(crate) fn find(
 /// The distinct topics of an assignment.
 pub(crate) fn topics(assigned: &[AssignedPartition]) -> impl Iterator<Item = TopicId> + '_ {
     assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(|chunk| chunk[0].id.topic)
+}
+
+/// The partition indexes in each topic. Omits deleted topics, whose names are unknown.
+pub(crate) fn by_existing_topic<'a>(
+    image: &'a Image,
+    partitions: &'a [TopicIdPartition],
+) -> impl Iterator<Item = (&'a Topic, Vec<i32>)> {
+    partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(|chunk| {
+        let topic = image.topic_by_id(chunk[0].topic)?;
+        Some((&**topic, chunk.iter().map(|at| at.partition.get()).collect()))
+    })
 }
 
 pub(crate) fn target_from_record(topics: &[TargetTopic]) -> Target {

@@ -1,17 +1,15 @@
 //! Updates a member's subscription from its heartbeats.
 
-use highwater_metadata::Image;
 use highwater_types::{Timestamp, TopicName};
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
-use super::admission::{AdmittedMember, HeartbeatError};
+use super::admission::AdmittedMember;
 use super::epoch::{self, Bump};
 use super::group::ConsumerGroup;
 use super::member::{empty_subscription, pattern as pattern_of};
 use super::records::{ConsumerMemberValue, write_member};
 use super::{fencing, soft_state};
 use crate::groups::{Call, Client, ConsumerTimer, GroupShard, GroupTurn, GroupsHard};
-use crate::pattern::{WorkBudget, topics_matching};
 use crate::{GroupId, InstanceId, MemberId};
 
 /// The minimum interval between two refreshes of a group's regular expressions.
@@ -54,30 +52,9 @@ pub(crate) fn has_outdated_patterns(shard: &GroupShard, hard: &GroupsHard, group
 pub(crate) fn match_new_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
     if shard.settings.starts_new_partitions
         && has_outdated_patterns(shard, turn.hard(), id.as_str())
-        && let Some(group) = turn.consumer_group(id)
     {
-        let patterns = group.patterns().map(str::to_owned).collect();
-        epoch::resolve_patterns(shard, turn, id, patterns);
+        resolve_all_patterns(shard, turn, id);
     }
-}
-
-/// Rejects a regular expression that is invalid or too expensive. One that a member already
-/// subscribes to is not checked again.
-pub(super) fn check_pattern(
-    shard: &mut GroupShard,
-    image: &Image,
-    group: Option<&ConsumerGroup>,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), HeartbeatError> {
-    let Some(pattern) = request.subscribed_topic_regex.as_deref() else { return Ok(()) };
-    let is_known = group.is_some_and(|group| group.pattern_subscribers(pattern) > 0);
-    if pattern.is_empty() || is_known {
-        return Ok(());
-    }
-    let topics = topics_matching(pattern, image, &mut WorkBudget::for_patterns(1));
-    let topics = topics.map_err(HeartbeatError::InvalidPattern)?;
-    shard.consumer_topics.checked_pattern = Some((pattern.to_owned(), topics));
-    Ok(())
 }
 
 /// Applies the heartbeat to the member's metadata, and bumps the group epoch if the subscription or
@@ -169,20 +146,20 @@ fn switch_pattern(
 /// Periodic work that any heartbeat does for its group: refreshes regular expressions and the
 /// metadata hash. Costs nothing unless one of them is due.
 fn refresh_if_due(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let matches_changed = match patterns_due(shard, turn, id) {
-        Some(patterns) => epoch::resolve_patterns(shard, turn, id, patterns),
-        None => false,
-    };
-    if matches_changed || soft_state(shard, id).refresh_metadata {
-        epoch::refresh(shard, turn, id, Bump::when(matches_changed));
+    let group = turn.consumer_group(id);
+    let is_due = group.is_some_and(|group| are_patterns_due(shard, group, turn.now.wall));
+    if is_due && resolve_all_patterns(shard, turn, id) {
+        epoch::refresh(shard, turn, id, Bump::Always);
+    } else if soft_state(shard, id).refresh_metadata {
+        epoch::refresh(shard, turn, id, Bump::IfTopicsChanged);
     }
 }
 
-/// All regular expressions of the group, if they are due for a refresh.
-fn patterns_due(shard: &GroupShard, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
-    let group = turn.consumer_group(id)?;
-    let is_due = are_patterns_due(shard, group, turn.now.wall);
-    is_due.then(|| group.patterns().map(str::to_owned).collect())
+/// Returns true if the topics of any regular expression have changed.
+fn resolve_all_patterns(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId) -> bool {
+    let Some(group) = turn.consumer_group(id) else { return false };
+    let patterns = group.patterns().map(str::to_owned).collect();
+    epoch::resolve_patterns(shard, turn, id, patterns)
 }
 
 /// True if an expression is unresolved, topics have changed, or the refresh interval has passed;
@@ -202,8 +179,7 @@ fn are_patterns_due(shard: &GroupShard, group: &ConsumerGroup, now: Timestamp) -
 /// The assignor for the next target assignment.
 fn preferred_assignor(shard: &GroupShard, turn: &GroupTurn<'_>, group: &GroupId) -> Option<String> {
     let known = &shard.settings.consumer_assignors;
-    let group = turn.consumer_group(group);
-    let preferred = group.and_then(|group| group.preferred_assignor(known));
+    let preferred = turn.consumer_group(group).and_then(|group| group.assignor(known));
     preferred.or(known.first().map(String::as_str)).map(str::to_owned)
 }
 

@@ -48,8 +48,7 @@ fn is_due(group: &ConsumerGroup, interval_ms: i64, now_ms: i64) -> bool {
 
 /// True if the subscribed topics have more partitions than the previous target assignment.
 fn gains_partitions(image: &Image, group: &ConsumerGroup) -> bool {
-    let topics = group.topics().filter_map(|(name, _)| image.topic(name.as_str()));
-    let subscribed: usize = topics.map(|topic| topic.partitions.len()).sum();
+    let subscribed: usize = group.existing_topics(image).map(|topic| topic.partitions.len()).sum();
     subscribed > group.target.members.values().map(Vec::len).sum()
 }
 
@@ -59,45 +58,21 @@ fn changed_targets(
     image: &Image,
     group: &ConsumerGroup,
 ) -> Vec<(MemberId, Target)> {
-    let topics = existing_topics(image, group);
-    let assignment_spec = assignment_spec(image, group, &topics);
-    let targets = assignor::assign(assignor(settings, group), &assignment_spec);
-    let is_change = |id: &MemberId, target: &Target| group.target.members.get(id) != Some(target);
-    group
-        .members()
-        .zip(targets)
-        .filter(|((id, _), target)| is_change(id, target))
-        .map(|((id, _), target)| (id.clone(), target))
-        .collect()
+    let assignor = group.assignor(&settings.consumer_assignors).and_then(Assignor::from_name);
+    let spec = assignment_spec(image, group);
+    let targets = assignor::assign(assignor.unwrap_or(Assignor::Uniform), &spec);
+    let all = group.members().map(|(id, _)| id).zip(targets);
+    let changed = all.filter(|(id, target)| group.target.members.get(*id) != Some(target));
+    changed.map(|(id, target)| (id.clone(), target)).collect()
 }
 
-/// The assignor that most members request, or else the first in `group.consumer.assignors`.
-fn assignor(settings: &GroupSettings, group: &ConsumerGroup) -> Assignor {
-    let known = &settings.consumer_assignors;
-    let name = group.preferred_assignor(known).or(known.first().map(String::as_str));
-    name.and_then(Assignor::from_name).unwrap_or(Assignor::Uniform)
-}
-
-/// The subscribed topics that exist, sorted by id.
-fn existing_topics(image: &Image, group: &ConsumerGroup) -> Vec<(AssignedTopic, TopicName)> {
-    let mut topics: Vec<_> =
-        group.topics().filter_map(|(name, _)| existing_topic(image, name)).collect();
-    topics.sort_unstable_by_key(|(topic, _)| topic.id);
-    topics
-}
-
-fn existing_topic(image: &Image, name: &TopicName) -> Option<(AssignedTopic, TopicName)> {
-    let topic = image.topic(name.as_str())?;
-    let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-    Some((AssignedTopic { id: topic.id, partitions }, name.clone()))
-}
-
-fn assignment_spec<'a>(
-    image: &Image,
-    group: &'a ConsumerGroup,
-    topics: &[(AssignedTopic, TopicName)],
-) -> AssignmentSpec<'a> {
-    let topics: Vec<_> = topics.iter().map(|(topic, _)| *topic).collect();
+fn assignment_spec<'a>(image: &Image, group: &'a ConsumerGroup) -> AssignmentSpec<'a> {
+    let topics = group.existing_topics(image).map(|topic| AssignedTopic {
+        id: topic.id,
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+    });
+    let mut topics: Vec<_> = topics.collect();
+    topics.sort_unstable_by_key(|topic| topic.id);
     let members = group.members().map(|(id, member)| Subscriber {
         instance: member.instance().map(crate::InstanceId::as_str),
         target: group.target_of(id.as_str()),

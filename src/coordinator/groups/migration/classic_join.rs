@@ -5,31 +5,24 @@
 //! Its generation id is its member epoch.
 
 use bytes::Bytes;
-use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::conversion;
 use crate::groups::classic::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
+use crate::groups::classic::join::{MEMBER_ID_REQUIRED_SINCE, rebalance_timeout_ms};
 use crate::groups::classic::{self, responses};
 use crate::groups::commands::text;
-use crate::groups::consumer::admission::AdmittedMember;
+use crate::groups::consumer::admission::{AdmittedMember, has_room};
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::empty_subscription;
-use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::{self, ClassicMemberMetadata, ConsumerMemberValue};
 use crate::groups::consumer::subscription::{self, MemberUpdate};
 use crate::groups::consumer::{fencing, reconciliation, target_assignment};
-use crate::groups::{
-    Call, ConsumerTimer, GroupReply, GroupSettings, GroupShard, GroupTurn, Migration,
-};
+use crate::groups::{Call, ConsumerTimer, GroupReply, GroupShard, GroupTurn, Migration};
 use crate::machine::Token;
 use crate::{GroupId, InstanceId, MemberId};
-
-/// From this version on, a new dynamic member first receives a member id and then joins with it
-/// (KIP-394).
-const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 
 struct JoinError {
     /// The member id to return in the response.
@@ -50,7 +43,12 @@ pub(crate) fn join(
 ) {
     let group = GroupId::new(&call.request.group_id);
     if turn.consumer_group(&group).is_none_or(ConsumerGroup::is_empty) {
-        delete_empty_group(shard, turn, &group, &call.request);
+        // An empty group gives way if the request may create a classic group in its place.
+        if call.request.member_id.is_empty()
+            && shard.settings.allows_session_timeout(call.request.session_timeout_ms)
+        {
+            records::delete_group(shard, turn, &group);
+        }
         return classic::join(shard, turn, call, token);
     }
     let response = match check(shard, turn, &group, &call) {
@@ -58,24 +56,6 @@ pub(crate) fn join(
         Err(JoinError { member, error }) => responses::join_error(&member, error),
     };
     turn.respond(token, response);
-}
-
-/// Deletes an empty consumer group if the request may create a classic group in its place.
-fn delete_empty_group(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    request: &JoinGroupRequest,
-) {
-    if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
-        records::delete_group(shard, turn, group);
-    }
-}
-
-fn has_valid_session_timeout(settings: &GroupSettings, request: &JoinGroupRequest) -> bool {
-    let min = settings.group_min_session_timeout_ms;
-    let max = settings.group_max_session_timeout_ms;
-    (min..=max).contains(&request.session_timeout_ms)
 }
 
 /// Validates the join without changing any state.
@@ -87,7 +67,7 @@ fn check(
 ) -> Result<ValidatedJoin, JoinError> {
     let settings = &shard.settings;
     let request = &call.request;
-    if !has_valid_session_timeout(settings, request) {
+    if !settings.allows_session_timeout(request.session_timeout_ms) {
         let member = request.member_id.to_string();
         return Err(JoinError { member, error: ErrorCode::InvalidSessionTimeout });
     }
@@ -98,7 +78,7 @@ fn check(
     {
         return Err(join_error(ErrorCode::InconsistentGroupProtocol));
     }
-    if !has_capacity(settings, group, request) {
+    if !has_room(settings, group, &request.member_id, request.group_instance_id.as_deref()) {
         return Err(join_error(ErrorCode::GroupMaxSizeReached));
     }
     let is_unknown = request.member_id.is_empty();
@@ -129,27 +109,13 @@ fn supports_common_protocol(group: &ConsumerGroup, request: &JoinGroupRequest) -
         && request.protocols.iter().any(|protocol| is_common(&protocol.name))
 }
 
-fn has_capacity(
-    settings: &GroupSettings,
-    group: &ConsumerGroup,
-    request: &JoinGroupRequest,
-) -> bool {
-    let instance = request.group_instance_id.as_deref();
-    group.members().len() < settings.consumer_max_size
-        || group.member(&request.member_id).is_some()
-        || instance.is_some_and(|instance| group.static_member(instance).is_some())
-}
-
 fn admitted_member(
     group: &ConsumerGroup,
     request: &JoinGroupRequest,
     member: MemberId,
 ) -> Result<AdmittedMember, ErrorCode> {
     let Some(instance) = request.group_instance_id.as_deref() else {
-        return Ok(match group.member_with_id(member.as_str()) {
-            Some((id, _)) => AdmittedMember::Existing(id.clone()),
-            None => AdmittedMember::New(member),
-        });
+        return Ok(AdmittedMember::existing_or_new(group, member));
     };
     match group.static_member(instance) {
         Some((old, _)) if request.member_id.is_empty() => {
@@ -187,7 +153,8 @@ fn admit(
     }
     if !becomes_classic || has_target {
         let image = turn.image;
-        let reported = || Some(owned(image, &joining.subscription));
+        let reported =
+            || Some(consumer_protocol::with_topic_ids(image, &joining.subscription.owned));
         reconciliation::reconcile(turn, group, id, reported, subscribed);
     }
     let response = join_response(turn, group, id);
@@ -241,23 +208,6 @@ fn updated_metadata(
                 .collect(),
         }),
     }
-}
-
-/// Version 0 has no separate rebalance timeout.
-fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
-    match call.version {
-        0 => call.request.session_timeout_ms,
-        _ => call.request.rebalance_timeout_ms,
-    }
-}
-
-/// The partitions that the member reports as owned, without those of unknown topics.
-fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
-    let known = |(name, partitions): &(String, Vec<i32>)| {
-        let id = image.topic(name)?.id;
-        Some(partitions.iter().map(move |at| TopicIdPartition::new(id, *at)).collect::<Vec<_>>())
-    };
-    subscription.owned.iter().filter_map(known).flatten().collect()
 }
 
 /// Builds a follower's response: the coordinator computes the assignment, so no member leads.

@@ -39,12 +39,8 @@ fn sync_response(
     request: &SyncGroupRequest,
 ) -> Result<(MemberId, i32, SyncGroupResponse), ErrorCode> {
     let group = turn.consumer_group(id).ok_or(ErrorCode::UnknownMemberId)?;
-    let instance = request.group_instance_id.as_deref();
-    let (name, member) = find(group, &request.member_id, instance)?;
-    let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
-    if request.generation_id != member.current.epoch {
-        return Err(ErrorCode::IllegalGeneration);
-    }
+    let (name, member) = find(group, &request.member_id, request.group_instance_id.as_deref())?;
+    let classic = check_generation(member, request.generation_id)?;
     check_protocol(classic, request)?;
     let must_join = group.target.epoch > member.current.epoch;
     if must_join && member.current.state != MemberState::UnrevokedPartitions {
@@ -74,8 +70,8 @@ fn check_protocol(
 pub(crate) fn heartbeat(turn: &mut GroupTurn<'_>, call: &Call<HeartbeatRequest>) -> GroupReply {
     let request = &call.request;
     let group = GroupId::new(&request.group_id);
-    let validate_heartbeat = validate_heartbeat(turn, &group, request);
-    let outcome = validate_heartbeat.and_then(|(member, session_timeout_ms, must_join)| {
+    let validated = validate_heartbeat(turn, &group, request);
+    let outcome = validated.and_then(|(member, session_timeout_ms, must_join)| {
         turn.set_timer(ConsumerTimer::Session.of(&group, &member), session_timeout_ms.into());
         if must_join { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     });
@@ -95,10 +91,7 @@ fn validate_heartbeat(
 ) -> Result<(MemberId, i32, bool), ErrorCode> {
     let group = turn.consumer_group(id).ok_or(ErrorCode::UnknownMemberId)?;
     let (name, member) = find(group, &request.member_id, request.group_instance_id.as_deref())?;
-    let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
-    if request.generation_id != member.current.epoch {
-        return Err(ErrorCode::IllegalGeneration);
-    }
+    let classic = check_generation(member, request.generation_id)?;
     let must_join = member.current.epoch < group.target.epoch
         || match member.current.state {
             MemberState::UnrevokedPartitions => true,
@@ -128,6 +121,12 @@ fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: E
     }
 }
 
+/// Fails unless the member uses the classic protocol and has this epoch.
+fn check_generation(member: &Member, generation: i32) -> Result<&ClassicMemberMetadata, ErrorCode> {
+    let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
+    if generation == member.current.epoch { Ok(classic) } else { Err(ErrorCode::IllegalGeneration) }
+}
+
 fn find<'a>(
     group: &'a ConsumerGroup,
     member: &str,
@@ -150,8 +149,7 @@ pub(crate) fn leave(
     let id = GroupId::new(&call.request.group_id);
     let mut removed = Vec::new();
     let response = leave_response(call.version, &leaving_members(call), |identity| {
-        let member = leaving_member(turn, &id, identity)?;
-        removed.push(member);
+        removed.push(leaving_member(turn, &id, identity)?);
         Ok(())
     });
     removed.sort_unstable();

@@ -9,7 +9,7 @@ use crate::groups::classic::member::{Member as ClassicMember, Protocols};
 use crate::groups::consumer::admission::{AdmittedMember, Caller, HeartbeatError};
 use crate::groups::consumer::group::ConsumerGroup;
 use crate::groups::consumer::member::{CurrentAssignment, JOIN_EPOCH, MemberWithId};
-use crate::groups::consumer::partitions::{AssignedPartition, Target, TopicIdPartition};
+use crate::groups::consumer::partitions::{AssignedPartition, Target};
 use crate::groups::consumer::records::{
     self, ClassicMemberMetadata, ConsumerGroupValue, ConsumerMemberValue, TargetAssignmentValue,
 };
@@ -45,7 +45,9 @@ pub(crate) fn upgrade_if_classic(
         Some(group) => {
             check_upgrade(shard, group, caller)?;
             let generation = group.generation;
-            let members = upgraded_members(turn.image, group).map_err(|reason| {
+            let members =
+                group.members().map(|(id, member)| upgraded_member(turn.image, group, id, member));
+            let members = members.collect::<Result<_, _>>().map_err(|reason| {
                 classic::interrupt_rebalance(shard, turn, id);
                 upgrade_error(id, reason)
             })?;
@@ -99,13 +101,6 @@ struct UpgradedMember {
     assigned: Target,
 }
 
-fn upgraded_members(
-    image: &Image,
-    group: &ClassicGroup,
-) -> Result<Vec<UpgradedMember>, &'static str> {
-    group.members().map(|(id, member)| upgraded_member(image, group, id, member)).collect()
-}
-
 fn upgraded_member(
     image: &Image,
     group: &ClassicGroup,
@@ -147,12 +142,7 @@ fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
     if assignment.has_user_data {
         return Err(NO_CUSTOM_ASSIGNOR);
     }
-    let mut assigned = Target::new();
-    for (topic, partitions) in &assignment.partitions {
-        if let Some(topic) = image.topic(topic) {
-            assigned.extend(partitions.iter().map(|at| TopicIdPartition::new(topic.id, *at)));
-        }
-    }
+    let mut assigned = consumer_protocol::with_topic_ids(image, &assignment.partitions);
     assigned.sort_unstable();
     assigned.dedup();
     Ok(assigned)
@@ -169,8 +159,8 @@ fn write_upgraded(
     for member in &members {
         records::write_member(turn, id, &member.id, Some(member.subscription.clone()));
     }
-    let topics = turn.consumer_group(id).into_iter().flat_map(|group| group.topics());
-    let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let topics =
+        turn.consumer_group(id).into_iter().flat_map(|group| group.existing_topics(turn.image));
     let metadata_hash = metadata_hash::of_group(turn.image, topics);
     let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
     turn.write(GroupRecord::ConsumerGroup { group: id.clone(), value });

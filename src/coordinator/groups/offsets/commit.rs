@@ -13,12 +13,12 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use kafka_protocol::protocol::StrBytes;
 
 use super::committed::CommittedOffsets;
 use super::records::OffsetCommitValue;
 use super::{delete, member_epochs};
 use crate::GroupId;
+use crate::groups::commands::{code_of, text};
 use crate::groups::{
     Call, Client, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, classic,
 };
@@ -77,8 +77,7 @@ pub(super) fn accepts_outside_commit(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> bool {
-    let group_id = StrBytes::from_string(group.as_str().to_owned()).into();
-    let request = OffsetCommitRequest::default().with_group_id(group_id);
+    let request = OffsetCommitRequest::default().with_group_id(text(group.as_str()).into());
     let client = Client { id: "".into(), host: "".into() };
     check(shard, turn, &Call::new(0, client, request)).is_ok()
 }
@@ -178,7 +177,7 @@ fn topic_response(
     let partitions = requested.partitions.iter().map(|partition| {
         OffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
+            .with_error_code(code_of(outcome(partition)))
     });
     OffsetCommitResponseTopic::default()
         .with_name(requested.name.clone())

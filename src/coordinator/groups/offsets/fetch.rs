@@ -15,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::cleanup::Deletions;
 use super::committed::{CommittedOffset, CommittedOffsets};
 use super::member_epochs;
+use crate::groups::commands::{text, wire_id};
 use crate::groups::{
     GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, check_response_size,
 };
@@ -118,7 +119,7 @@ impl<'a> Fetch<'a> {
             let row = if self.is_unstable(at.topic.as_str(), at.partition) {
                 unstable(at.partition.get())
             } else {
-                present(at, StrBytes::from_string(at.metadata.to_owned()))
+                present(at, text(at.metadata))
             };
             topics.last_mut().expect("pushed above").partitions.push(row);
         }
@@ -139,15 +140,15 @@ impl<'a> MetadataCopies<'a> {
         if committed.metadata.is_empty() {
             return StrBytes::default();
         }
-        let copy = || StrBytes::from_string(committed.metadata.to_owned());
-        self.0.entry((committed.topic, committed.partition)).or_insert_with(copy).clone()
+        let copy = self.0.entry((committed.topic, committed.partition));
+        copy.or_insert_with(|| text(committed.metadata)).clone()
     }
 }
 
 fn topic(name: &TopicName, id: Uuid) -> OffsetFetchResponseTopics {
     OffsetFetchResponseTopics::default()
-        .with_name(StrBytes::from_string(name.as_str().to_owned()).into())
-        .with_topic_id(uuid::Uuid::from_bytes(id.to_bytes()))
+        .with_name(text(name.as_str()).into())
+        .with_topic_id(wire_id(id))
 }
 
 fn present(committed: CommittedOffset<'_>, metadata: StrBytes) -> OffsetFetchResponsePartitions {

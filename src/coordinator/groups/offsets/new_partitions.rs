@@ -105,7 +105,7 @@ fn subscriptions(shard: &GroupShard, hard: &GroupsHard, grown: &GrownTopics<'_>)
     }
     for (id, group) in &hard.groups {
         if let HardGroup::Consumer(group) = group {
-            let topics = group.topics().map(|(topic, _)| topic.as_str());
+            let topics = group.topics().map(TopicName::as_str);
             interests.extend(interests_in(grown, id, topics, group.target.timestamp));
         }
     }

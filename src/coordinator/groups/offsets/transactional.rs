@@ -24,6 +24,7 @@ use super::records::OffsetCommitValue;
 use super::verifications::{Enqueued, UnverifiedCommit, producer_of};
 use super::{delete, member_epochs};
 use crate::GroupId;
+use crate::groups::commands::code_of;
 use crate::groups::{
     Call, GroupEffect, GroupKind, GroupRecord, GroupReply, GroupShard, GroupTurn, MarkerError,
     classic, with_group,
@@ -262,7 +263,7 @@ fn topic_response(
     let partitions = requested.partitions.iter().map(|partition| {
         TxnOffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
+            .with_error_code(code_of(outcome(partition)))
     });
     TxnOffsetCommitResponseTopic::default()
         .with_name(requested.name.clone())

@@ -16,9 +16,9 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use crate::TransactionalId;
+use crate::groups::commands::text;
 use crate::groups::{Call, VerifyTransaction};
 use crate::machine::Token;
 
@@ -166,13 +166,13 @@ fn topic_bytes(topic: &TxnOffsetCommitRequestTopic) -> usize {
 /// Copies the request into owned strings. Unknown tagged fields are dropped.
 fn copy(request: TxnOffsetCommitRequest) -> TxnOffsetCommitRequest {
     TxnOffsetCommitRequest::default()
-        .with_transactional_id(copy_string(&request.transactional_id).into())
-        .with_group_id(copy_string(&request.group_id).into())
+        .with_transactional_id(text(&request.transactional_id).into())
+        .with_group_id(text(&request.group_id).into())
         .with_producer_id(request.producer_id)
         .with_producer_epoch(request.producer_epoch)
         .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
-        .with_member_id(copy_string(&request.member_id))
-        .with_group_instance_id(request.group_instance_id.as_ref().map(copy_string))
+        .with_member_id(text(&request.member_id))
+        .with_group_instance_id(request.group_instance_id.as_deref().map(text))
         .with_topics(request.topics.iter().map(copy_topic).collect())
 }
 
@@ -182,15 +182,11 @@ fn copy_topic(topic: &TxnOffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopi
             .with_partition_index(at.partition_index)
             .with_committed_offset(at.committed_offset)
             .with_committed_leader_epoch(at.committed_leader_epoch)
-            .with_committed_metadata(at.committed_metadata.as_ref().map(copy_string))
+            .with_committed_metadata(at.committed_metadata.as_deref().map(text))
     });
     TxnOffsetCommitRequestTopic::default()
-        .with_name(copy_string(&topic.name).into())
+        .with_name(text(&topic.name).into())
         .with_partitions(partitions.collect())
-}
-
-fn copy_string(text: &StrBytes) -> StrBytes {
-    StrBytes::from_string(text.to_string())
 }
 
 #[cfg(test)]
@@ -202,10 +198,6 @@ mod tests {
 
     use super::*;
     use crate::groups::Client;
-
-    fn text(text: &str) -> StrBytes {
-        StrBytes::from_string(text.to_owned())
-    }
 
     /// A request with every field set, decoded from a frame.
     fn in_frame() -> (TxnOffsetCommitRequest, Bytes) {

@@ -1,19 +1,17 @@
 //! ShareGroupDescribe.
 
 use highwater_metadata::Image;
-use kafka_protocol::messages::TopicName as WireTopicName;
 use kafka_protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid as WireUuid;
 
 use super::assignment;
 use super::commands::ShareGroupError;
 use super::group::ShareGroup;
 use super::records::ShareMemberValue;
-use crate::groups::commands::text;
-use crate::groups::consumer::partitions::TopicIdPartition;
+use crate::groups::commands::{text, wire_id};
+use crate::groups::consumer::partitions::{TopicIdPartition, by_existing_topic};
 use crate::groups::{GroupTurn, check_response_size};
 use crate::{GroupId, MemberId};
 
@@ -47,8 +45,7 @@ fn describe_member(
     member: &ShareMemberValue,
 ) -> Member {
     let current = group.current_of(id);
-    let topics =
-        member.subscribed_topic_names.iter().map(|name| WireTopicName(text(name.as_str())));
+    let topics = member.subscribed_topic_names.iter().map(|name| text(name.as_str()).into());
     Member::default()
         .with_member_id(text(id.as_str()))
         .with_rack_id(member.rack_id.as_deref().map(text))
@@ -59,14 +56,12 @@ fn describe_member(
         .with_assignment(assignment(image, &current.assigned))
 }
 
-/// Omits deleted topics, whose names are unknown.
-fn assignment(image: &Image, assigned: &[TopicIdPartition]) -> Assignment {
-    let topics = assigned.chunk_by(|a, b| a.topic == b.topic).filter_map(|chunk| {
-        let topic = image.topic_by_id(chunk[0].topic)?;
-        let described = TopicPartitions::default()
-            .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
-            .with_topic_name(WireTopicName(text(topic.name.as_str())));
-        Some(described.with_partitions(chunk.iter().map(|at| at.partition.get()).collect()))
+fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
+    let topics = by_existing_topic(image, partitions).map(|(topic, indexes)| {
+        TopicPartitions::default()
+            .with_topic_id(wire_id(topic.id))
+            .with_topic_name(text(topic.name.as_str()).into())
+            .with_partitions(indexes)
     });
     Assignment::default().with_topic_partitions(topics.collect())
 }

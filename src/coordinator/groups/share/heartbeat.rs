@@ -7,20 +7,18 @@
 //! Deviation: a member whose assignment is about to change is told to send its next heartbeat
 //! early. With Kafka it waits a whole interval for its first partitions.
 
-use highwater_types::TopicName;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid as WireUuid;
 
 use super::commands::ShareGroupError;
 use super::group::{ShareGroup, TOPIC_BYTES, subscription_bytes};
 use super::records::{ShareGroupEntry, ShareMemberValue};
 use super::{ShareGroups, assignment, operations, state_partitions, write};
-use crate::groups::commands::is_set;
+use crate::groups::commands::{GROWTH_BYTES_MAX, is_set, text, wire_id};
 use crate::groups::consumer::member::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::groups::consumer::partitions::TopicIdPartition;
 use crate::groups::consumer::records::TargetAssignmentValue;
+use crate::groups::consumer::subscription::topic_names;
 use crate::groups::{Call, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
@@ -32,9 +30,6 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// The shortest heartbeat interval that a member is told while its assignment is pending.
 const EARLY_HEARTBEAT_MS: i32 = 50;
-
-/// How much a known member's subscription may grow while memory is exhausted.
-const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(super) fn handle(
     shard: &mut ShareGroups,
@@ -53,7 +48,7 @@ pub(super) fn handle(
             LEAVE_EPOCH => leave(turn, id, &member)?,
             _ => join_or_stay(shard, turn, id, &member, call)?,
         };
-        Ok(response.with_member_id(Some(StrBytes::from_string(member.to_string()))))
+        Ok(response.with_member_id(Some(text(member.as_str()))))
     });
     response.unwrap_or_else(|error| error.heartbeat_response())
 }
@@ -155,14 +150,8 @@ fn update_member(
 ) -> bool {
     let known = turn.share_group(id).and_then(|group| group.members.get(member));
     let rack = request.rack_id.as_deref().or_else(|| known?.rack_id.as_deref());
-    let topics = request.subscribed_topic_names.as_ref().map(|names| {
-        // No topic can have an invalid name.
-        let mut topics: Vec<_> =
-            names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
-        topics.sort_unstable();
-        topics.dedup();
-        topics
-    });
+    let names = request.subscribed_topic_names.as_ref();
+    let topics = names.map(|names| topic_names(names.iter().map(|name| name.as_str())));
     let new_topics =
         topics.filter(|topics| known.is_none_or(|known| known.subscribed_topic_names != *topics));
     let is_same_client = known.is_some_and(|known| {
@@ -196,7 +185,7 @@ pub(super) fn renew_session(
 fn to_assignment(assigned: &[TopicIdPartition]) -> Assignment {
     let topics = assigned.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
         TopicPartitions::default()
-            .with_topic_id(WireUuid::from_bytes(chunk[0].topic.to_bytes()))
+            .with_topic_id(wire_id(chunk[0].topic))
             .with_partitions(chunk.iter().map(|at| at.partition.get()).collect())
     });
     Assignment::default().with_topic_partitions(topics.collect())
@@ -207,13 +196,10 @@ fn leave(
     id: &GroupId,
     member: &MemberId,
 ) -> Result<Response, ShareGroupError> {
-    let group = turn.share_group(id);
-    if !group.ok_or_else(|| ShareGroupError::UnknownGroup(id.clone()))?.members.contains_key(member)
-    {
-        return Err(ShareGroupError::UnknownMember {
-            group: id.clone(),
-            member: member.to_string(),
-        });
+    let group = turn.share_group(id).ok_or_else(|| ShareGroupError::UnknownGroup(id.clone()))?;
+    if !group.members.contains_key(member) {
+        let member = member.to_string();
+        return Err(ShareGroupError::UnknownMember { group: id.clone(), member });
     }
     remove_member(turn, id, member);
     Ok(Response::default().with_member_epoch(LEAVE_EPOCH))

@@ -98,11 +98,7 @@ impl Activity {
         owned: &Tasks,
         assigned: &Tasks,
     ) -> bool {
-        if owned
-            .iter()
-            .map(|entry| (entry.0, entry.1))
-            .eq(assigned.iter().map(|entry| (entry.0, entry.1)))
-        {
+        if owned.without_epochs().eq(assigned.without_epochs()) {
             self.confirmed.insert(member.clone());
         }
         !self.confirmed.contains(member)

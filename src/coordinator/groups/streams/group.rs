@@ -222,9 +222,7 @@ impl StreamsGroup {
     pub(super) fn apply(&mut self, entry: &StreamsEntry) {
         use StreamsEntry as E;
         match entry {
-            E::Epoch(value) => {
-                self.metadata = value.clone().unwrap_or(StreamsEpochValue::default())
-            }
+            E::Epoch(value) => self.metadata = value.clone().unwrap_or_default(),
             E::TargetEpoch(value) => self.target_epoch = value.clone().unwrap_or(INITIAL_TARGET),
             E::Topology(value) => self.set_topology(value.as_ref()),
             E::Target(id, value) => {
@@ -322,10 +320,7 @@ impl Member {
 impl Assignment {
     /// The tasks that the member may still be running.
     pub(crate) fn held(&self) -> impl Iterator<Item = (Role, &Task)> {
-        self.assigned
-            .iter()
-            .chain(self.pending_revocation.iter())
-            .map(|(role, task, _)| (role, task))
+        self.assigned.without_epochs().chain(self.pending_revocation.without_epochs())
     }
 
     fn from_value(value: &StreamsAssignmentValue) -> Self {

@@ -295,7 +295,7 @@ const CLIENT_TAGS_STATUS_SINCE: i16 = 1;
 
 /// Why the target assignment is not computed yet, and the milliseconds until it can be.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Delay {
+enum Delay {
     /// `streams.initial.rebalance.delay.ms`.
     Initial(i32),
     /// `streams.assignment.interval.ms`.
@@ -303,15 +303,15 @@ pub(super) enum Delay {
 }
 
 /// The state after a heartbeat.
-pub(super) struct Outcome<'a> {
-    pub(super) group: &'a StreamsGroup,
-    pub(super) activity: &'a Activity,
-    pub(super) resolved: &'a Resolved,
-    pub(super) delay: Option<Delay>,
-    pub(super) needs_tasks: bool,
+struct Outcome<'a> {
+    group: &'a StreamsGroup,
+    activity: &'a Activity,
+    resolved: &'a Resolved,
+    delay: Option<Delay>,
+    needs_tasks: bool,
 }
 
-pub(super) fn build(outcome: &Outcome<'_>, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
+fn build(outcome: &Outcome<'_>, call: &Call<HeartbeatRequest>) -> HeartbeatResponse {
     let Outcome { group, activity, resolved, .. } = outcome;
     let request = &call.request;
     let member = &group.members[request.member_id.as_str()];

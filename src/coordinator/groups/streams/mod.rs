@@ -36,6 +36,7 @@ use self::activity::Activity;
 use self::group::{GroupState, MemberState, StreamsGroup, StreamsGroupsHard};
 use self::messages::{DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic};
 use self::records::{StreamsEntry, StreamsGroupRecord};
+use super::commands::GROWTH_BYTES_MAX;
 use super::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use super::{Call, GroupRecord, GroupReply, GroupTimer, GroupTurn};
 use crate::request::commands;
@@ -50,9 +51,6 @@ const SLOW_BYTES: usize = 1 << 20;
 
 /// The same for a group that consumes this many partitions.
 const SLOW_PARTITIONS: usize = 2_000;
-
-/// How much a known member's metadata may grow while memory is exhausted.
-const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 /// Resolves the settings of a group against a metadata image.
 pub trait StreamsSettingsSource: Debug + Send + Sync {

@@ -89,6 +89,10 @@ impl Tasks {
         self.0.iter().map(|((role, task), epoch)| (*role, task, *epoch))
     }
 
+    pub(crate) fn without_epochs(&self) -> impl Iterator<Item = (Role, &Task)> {
+        self.0.keys().map(|(role, task)| (*role, task))
+    }
+
     pub(crate) fn to_lists(&self) -> TaskLists {
         let [active, standby, warmup] =
             self.to_assigned().map(|list| list.into_iter().map(without_epochs).collect());

@@ -30,16 +30,12 @@ pub(super) fn assign(spec: &AssignmentSpec<'_>) -> Owners {
 /// The number of partitions that each member is to receive.
 fn quotas(loads: &[usize], partitions: usize) -> Vec<usize> {
     let min_quota = partitions / loads.len();
-    let mut extra = partitions % loads.len();
+    let extra = partitions % loads.len();
     let mut quotas = vec![min_quota; loads.len()];
     let has_more = (0..loads.len()).filter(|member| loads[*member] > min_quota);
     let has_less = (0..loads.len()).filter(|member| loads[*member] <= min_quota);
-    for member in has_more.chain(has_less) {
-        if extra == 0 {
-            break;
-        }
+    for member in has_more.chain(has_less).take(extra) {
         quotas[member] += 1;
-        extra -= 1;
     }
     quotas
 }

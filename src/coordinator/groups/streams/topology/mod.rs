@@ -1,6 +1,6 @@
 //! Checks a topology against the existing topics (Kafka's `InternalTopicManager`).
 //!
-//! `structure` rejects what no set of topics could satisfy, and `partition_counts` derives the
+//! `check` rejects what no set of topics could satisfy, and `partition_counts` derives the
 //! counts of the internal topics. The result is either the tasks to assign, or the reason why the
 //! group is not ready.
 
@@ -194,9 +194,7 @@ pub enum InvalidTopology {
 }
 
 /// Kafka makes this check for every join, and the others only for the topology of the group.
-pub(in crate::groups::streams) fn check_changelogs(
-    topology: &Topology,
-) -> Result<(), InvalidTopology> {
+pub(super) fn check_changelogs(topology: &Topology) -> Result<(), InvalidTopology> {
     let mut changelogs =
         topology.subtopologies.iter().flat_map(|subtopology| &subtopology.changelog_topics);
     match changelogs.find(|topic| topic.partitions != 0) {
@@ -207,7 +205,7 @@ pub(in crate::groups::streams) fn check_changelogs(
     }
 }
 
-pub(super) fn check(topology: &Topology) -> Result<(), InvalidTopology> {
+fn check(topology: &Topology) -> Result<(), InvalidTopology> {
     let ids = || topology.subtopologies.iter().map(|subtopology| &subtopology.id);
     at_most(topology.subtopologies.len(), SUBTOPOLOGIES_MAX, "subtopologies")?;
     at_most(topology.topics().count(), TOPIC_NAMES_MAX, "topic names")?;

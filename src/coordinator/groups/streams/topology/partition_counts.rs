@@ -28,7 +28,7 @@ struct RepartitionTopics<'a> {
 
 impl<'a> PartitionCounts<'a> {
     /// A repartition topic without a fixed count takes the largest known count among the inputs of
-    /// a subtopology that writes it. The topology must have passed `structure::check`.
+    /// a subtopology that writes it. The topology must have passed `topology::check`.
     pub(super) fn of_repartition_topics(
         topology: &'a Topology,
         image: &'a Image,
