@@ -30,14 +30,14 @@ impl Deletions {
         checked.is_none_or(|checked| !Arc::ptr_eq(&checked, &image.removed_topics))
     }
 
-    /// The id of the topic that an offset with the recorded id `id` belongs to.
-    pub(crate) fn resolve_topic_id(
-        &mut self,
-        topic: &TopicName,
-        id: TopicId,
-        current: TopicId,
-    ) -> TopicId {
-        if id.is_zero() { *self.assumed_ids.entry(topic.clone()).or_insert(current) } else { id }
+    /// True if an offset with the recorded id `id` belongs to the topic whose id is `current`.
+    pub(crate) fn is_of_topic(&mut self, topic: &TopicName, id: TopicId, current: TopicId) -> bool {
+        let id = if id.is_zero() {
+            *self.assumed_ids.entry(topic.clone()).or_insert(current)
+        } else {
+            id
+        };
+        id == current
     }
 
     /// True for a deleted topic whose offsets are still being deleted.

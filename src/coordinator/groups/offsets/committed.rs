@@ -6,7 +6,6 @@
 //! metadata. Offsets are kept sorted, so responses have a deterministic order.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::OnceLock;
 
 use highwater_types::{
     LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
@@ -29,8 +28,6 @@ pub struct CommittedOffsets {
     unpacked_bytes: usize,
     last_written: Option<GroupId>,
     packed: PackedMap,
-    /// The group ids in `packed`, cached for [`Self::groups`], which the broker itself never calls.
-    packed_ids: OnceLock<Vec<GroupId>>,
     topics: TopicTable,
     pending: PendingOffsets,
 }
@@ -158,17 +155,16 @@ impl CommittedOffsets {
         }
     }
 
+    /// True if the partition has a committed or a pending offset.
+    pub(crate) fn contains(&self, group: &str, topic: &str, partition: PartitionIndex) -> bool {
+        self.get(group, topic, partition).is_some()
+            || self.pending.is_unstable(group, topic, partition)
+    }
+
     /// The offsets of a group, sorted by topic and partition.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
         let unpacked = self.unpacked.get(group).into_iter().flat_map(GroupOffsets::iter);
         unpacked.chain(self.topics.unpack(self.packed.get(group).unwrap_or_default()))
-    }
-
-    /// The groups with committed or pending offsets; a group may appear twice. The first call after
-    /// a change copies the ids of all packed groups.
-    pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        let copy = || self.packed.iter().map(|(group, _)| group.into()).collect();
-        self.unpacked_groups().chain(self.packed_ids.get_or_init(copy))
     }
 
     /// The groups with committed or pending offsets, without duplicates.
@@ -248,19 +244,16 @@ impl CommittedOffsets {
         partition: PartitionIndex,
         value: &OffsetCommitValue,
     ) {
-        let metadata = value.metadata.as_str();
         let id = value.topic_id;
-        let OffsetCommitValue { offset, leader_epoch, commit_timestamp, expire_timestamp, .. } =
-            *value;
         let committed = CommittedOffset {
             topic,
             topic_id: id,
             partition,
-            offset,
-            leader_epoch,
-            metadata,
-            commit_timestamp,
-            expire_timestamp,
+            offset: value.offset,
+            leader_epoch: value.leader_epoch,
+            metadata: &value.metadata,
+            commit_timestamp: value.commit_timestamp,
+            expire_timestamp: value.expire_timestamp,
         };
         self.update(group, |offsets, topics| {
             offsets.remove_except(topic, partition, Some(id), topics);
@@ -295,7 +288,6 @@ impl CommittedOffsets {
     }
 
     pub(crate) fn pack_last_written(&mut self) {
-        self.packed_ids.take();
         let Some(group) = self.last_written.take() else { return };
         let offsets = &self.unpacked[&group];
         if offsets.bytes > PACKED_GROUP_BYTES_MAX
@@ -320,6 +312,22 @@ impl CommittedOffsets {
         }
         self.unpacked_bytes += GROUP_BYTES + group.as_str().len() + offsets.bytes;
         self.unpacked.insert(group.clone(), offsets);
+    }
+}
+
+impl CommittedOffset<'_> {
+    /// The record that commits this offset for `group`.
+    pub(super) fn to_record(self, group: GroupId) -> GroupRecord {
+        let value = Some(OffsetCommitValue {
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            metadata: self.metadata.to_owned(),
+            commit_timestamp: self.commit_timestamp,
+            expire_timestamp: self.expire_timestamp,
+            topic_id: self.topic_id,
+        });
+        let topic = self.topic.clone();
+        GroupRecord::OffsetCommit { group, topic, partition: self.partition, value }
     }
 }
 
@@ -407,20 +415,12 @@ impl TopicOffsets {
 
 impl PartitionOffset {
     fn new(value: &CommittedOffset<'_>) -> Self {
-        let has_rare = !value.metadata.is_empty() || value.expire_timestamp.is_some();
-        let rare = || {
-            Box::new(RareFields {
-                metadata: value.metadata.into(),
-                expire_timestamp: value.expire_timestamp,
-            })
-        };
-        Self {
-            partition: value.partition,
-            leader_epoch: value.leader_epoch,
-            offset: value.offset,
-            commit_timestamp: value.commit_timestamp,
-            rare: has_rare.then(rare),
-        }
+        let CommittedOffset { partition, leader_epoch, offset, commit_timestamp, .. } = *value;
+        let CommittedOffset { metadata, expire_timestamp, .. } = *value;
+        let has_rare = !metadata.is_empty() || expire_timestamp.is_some();
+        let rare =
+            has_rare.then(|| Box::new(RareFields { metadata: metadata.into(), expire_timestamp }));
+        Self { partition, leader_epoch, offset, commit_timestamp, rare }
     }
 
     /// The estimated memory used by this offset.

@@ -9,17 +9,17 @@
 use std::collections::BTreeSet;
 
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{PartitionIndex, TopicId, TopicName};
+use highwater_types::{PartitionIndex, TopicName};
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
-use kafka_protocol::protocol::StrBytes;
 
 use super::cleanup::Deletions;
 use crate::GroupId;
+use crate::groups::commands::{code_of, text};
 use crate::groups::{
     GroupKind, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn, GroupsHard, classic,
     consumer, streams, with_group,
@@ -68,10 +68,7 @@ fn delete_topic(
     }
     for partition in &requested.partitions {
         let partition = PartitionIndex::new(partition.partition_index);
-        let offsets = &turn.hard().offsets;
-        let is_known = offsets.get(group.as_str(), topic.as_str(), partition).is_some()
-            || offsets.pending().is_unstable(group.as_str(), topic.as_str(), partition);
-        if is_known {
+        if turn.hard().offsets.contains(group.as_str(), topic.as_str(), partition) {
             turn.write(tombstone(group, &topic, partition));
             shard.metrics.group_offset_deletions.increment();
         }
@@ -83,27 +80,35 @@ fn topic_response(
     requested: &OffsetDeleteRequestTopic,
     outcome: Result<(), ErrorCode>,
 ) -> OffsetDeleteResponseTopic {
-    let code = outcome.err().map_or(0, |error| error.number());
     let partitions = requested.partitions.iter().map(|partition| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(code)
+            .with_error_code(code_of(outcome))
     });
     OffsetDeleteResponseTopic::default()
         .with_name(requested.name.clone())
         .with_partitions(partitions.collect())
 }
 
-/// Deletes all offsets of a group, including pending transactional ones.
-pub(super) fn delete_all(shard: &GroupShard, turn: &mut GroupTurn<'_>, group: &GroupId) {
-    let offsets = &turn.hard().offsets;
-    let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
-    let pending = offsets.pending().of_group(group.as_str());
-    let pending = pending.map(|(topic, partition)| (topic.clone(), partition));
-    let to_delete: BTreeSet<_> = committed.chain(pending).collect();
-    shard.metrics.group_offset_deletions.add(to_delete.len() as u64);
-    for (topic, partition) in to_delete {
+/// The partitions with committed offsets, and then those with pending transactional ones.
+fn partitions_of<'a>(
+    hard: &'a GroupsHard,
+    group: &'a GroupId,
+) -> impl Iterator<Item = (TopicName, PartitionIndex)> {
+    let committed = hard.offsets.of_group(group.as_str()).map(|at| (at.topic, at.partition));
+    let pending = hard.offsets.pending().of_group(group.as_str());
+    committed.chain(pending).map(|(topic, partition)| (topic.clone(), partition))
+}
+
+fn delete_offsets(
+    shard: &GroupShard,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    partitions: impl IntoIterator<Item = (TopicName, PartitionIndex)>,
+) {
+    for (topic, partition) in partitions {
         turn.write(tombstone(group, &topic, partition));
+        shard.metrics.group_offset_deletions.increment();
     }
 }
 
@@ -111,23 +116,18 @@ pub(super) fn delete_all(shard: &GroupShard, turn: &mut GroupTurn<'_>, group: &G
 ///
 /// Looks up every topic that has offsets in this shard, but only after a topic deletion.
 pub(super) fn drop_deleted_topics(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
-    let offsets = &turn.hard().offsets;
-    let image = turn.image;
-    if !shard.deletions.needs_topic_check(image) {
-        return start_topic_deletion(shard, turn, []);
-    }
-    let committed = offsets.topics().map(|(topic, id)| (topic, *id));
-    let pending = offsets.pending().all().map(|(_, topic, id, _)| (topic, id));
-    let mut deleted = Vec::new();
-    for (topic, id) in committed.chain(pending) {
-        let current = image.topic(topic.as_str()).map(|known| known.id);
-        if current
-            .is_none_or(|current| current != shard.deletions.resolve_topic_id(topic, id, current))
-        {
-            deleted.push((topic.clone(), id));
+    if shard.deletions.needs_topic_check(turn.image) {
+        let offsets = &turn.hard().offsets;
+        let committed = offsets.topics().map(|(topic, id)| (topic, *id));
+        let pending = offsets.pending().all().map(|(_, topic, id, _)| (topic, id));
+        for (topic, id) in committed.chain(pending) {
+            let current = turn.image.topic(topic.as_str()).map(|known| known.id);
+            if !current.is_some_and(|current| shard.deletions.is_of_topic(topic, id, current)) {
+                shard.deletions.topics.insert((topic.clone(), id));
+            }
         }
     }
-    start_topic_deletion(shard, turn, deleted);
+    delete_topics(shard, turn);
 }
 
 pub(super) fn tombstone(
@@ -148,19 +148,24 @@ pub(crate) fn delete_group(
     let deleted = match GroupKind::of(shard, turn.hard(), group.as_str()) {
         Some(kind) => {
             let is_empty = kind.members(shard, turn.hard(), group) == 0;
-            if is_empty && delete_next_chunk(shard, turn, group) == Progress::More {
-                return defer_group_deletion(shard, turn, group, token);
+            if is_empty && partitions_of(turn.hard(), group).nth(RECORDS_PER_TURN).is_some() {
+                let first: Vec<_> =
+                    partitions_of(turn.hard(), group).take(RECORDS_PER_TURN).collect();
+                delete_offsets(shard, turn, group, first);
+                shard.deletions.groups.push_back((group.clone(), token));
+                return turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
             }
             delete_group_metadata(shard, turn, kind, group)
         }
         None => Err(ErrorCode::GroupIdNotFound),
     };
     if deleted.is_ok() {
-        delete_all(shard, turn, group);
+        let rest: BTreeSet<_> = partitions_of(turn.hard(), group).collect();
+        delete_offsets(shard, turn, group, rest);
     }
     let result = DeletableGroupResult::default()
-        .with_group_id(StrBytes::from_string(group.as_str().to_owned()).into())
-        .with_error_code(deleted.err().map_or(0, |error| error.number()));
+        .with_group_id(text(group.as_str()).into())
+        .with_error_code(code_of(deleted));
     turn.respond(token, GroupReply::DeleteGroup(result));
 }
 
@@ -189,7 +194,7 @@ pub(super) fn delete_group_metadata(
 pub(super) const RECORDS_PER_TURN: usize = 1_000;
 
 /// The delay between two turns, which lets queued commands run.
-const TURN_GAP_MS: i64 = 1;
+pub(super) const TURN_GAP_MS: i64 = 1;
 
 /// Deletes a partition's offset of a deleted topic before an offset of the recreated topic is
 /// written. Otherwise the later tombstone would delete the new offset.
@@ -210,37 +215,6 @@ pub(super) fn before_commit(
         turn.write(tombstone(group, topic, partition));
         shard.metrics.group_offset_deletions.increment();
     }
-}
-
-/// Whether a deletion needs further turns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
-    /// The remaining offsets fit into one turn.
-    Last,
-    /// More turns are needed.
-    More,
-}
-
-/// Starts deleting the offsets of these deleted topics, in this turn and as many more as needed.
-pub(super) fn start_topic_deletion(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
-    deleted: impl IntoIterator<Item = (TopicName, TopicId)>,
-) {
-    shard.deletions.topics.extend(deleted);
-    delete_topics(shard, turn);
-}
-
-/// Queues the deletion of a group that has too many offsets for one turn. The response to `token`
-/// is deferred.
-pub(super) fn defer_group_deletion(
-    shard: &mut GroupShard,
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    token: Token,
-) {
-    shard.deletions.groups.push_back((group.clone(), token));
-    turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
 }
 
 /// Runs the next turn of the deletions in progress.
@@ -290,28 +264,4 @@ fn of_deleted_topics(
         to_delete.insert((group, topic.clone(), partition));
     }
     to_delete
-}
-
-/// If the group has more than [`RECORDS_PER_TURN`] offsets, deletes that many. Otherwise deletes
-/// nothing.
-pub(super) fn delete_next_chunk(
-    shard: &GroupShard,
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-) -> Progress {
-    let offsets = &turn.hard().offsets;
-    let pending = offsets.pending().of_group(group.as_str());
-    let committed = offsets.of_group(group.as_str()).take(RECORDS_PER_TURN + 1);
-    if committed.count() + pending.take(RECORDS_PER_TURN + 1).count() <= RECORDS_PER_TURN {
-        return Progress::Last;
-    }
-    let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
-    let pending = offsets.pending().of_group(group.as_str());
-    let pending = pending.map(|(topic, partition)| (topic.clone(), partition));
-    let to_delete: Vec<_> = committed.chain(pending).take(RECORDS_PER_TURN).collect();
-    shard.metrics.group_offset_deletions.add(to_delete.len() as u64);
-    for (topic, partition) in to_delete {
-        turn.write(tombstone(group, &topic, partition));
-    }
-    Progress::More
 }

@@ -8,7 +8,7 @@ use highwater_types::{PartitionIndex, Timestamp, TopicName};
 
 use super::cleanup::ExpiryRound;
 use super::committed::CommittedOffset;
-use super::delete::{self, RECORDS_PER_TURN, delete_group_metadata, tombstone};
+use super::delete::{self, RECORDS_PER_TURN, TURN_GAP_MS, delete_group_metadata, tombstone};
 use super::{mirror, new_partitions, producer_state};
 use crate::GroupId;
 use crate::groups::classic::{self, OffsetExpiry};
@@ -23,9 +23,6 @@ const CHECKS_PER_TURN: usize = 1_000;
 
 /// The number of packed groups that are scanned at a time.
 const SCAN_STEP: usize = 64;
-
-/// The delay between two turns of a round, which lets queued commands run.
-const TURN_GAP_MS: i64 = 1;
 
 /// After a load, deletes the offsets of topics that no longer exist, adds those of new partitions,
 /// and starts the expiration timers.

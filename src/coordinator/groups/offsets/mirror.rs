@@ -202,20 +202,14 @@ fn restamped(
     let index = usize::try_from(committed.partition.get()).ok()?;
     let end = *ends.get(committed.topic)?.get(index)?;
     let is_lowered = end < committed.offset;
-    let value = OffsetCommitValue {
+    let restamped = CommittedOffset {
         offset: committed.offset.min(end),
         leader_epoch: if is_lowered { LeaderEpoch::NONE } else { committed.leader_epoch },
-        metadata: committed.metadata.to_owned(),
         commit_timestamp: timestamp,
         expire_timestamp: None,
-        topic_id: committed.topic_id,
+        ..committed
     };
-    Some(GroupRecord::OffsetCommit {
-        group: GroupId::new(group),
-        topic: committed.topic.clone(),
-        partition: committed.partition,
-        value: Some(value),
-    })
+    Some(restamped.to_record(group.into()))
 }
 
 impl CopiedOffset {

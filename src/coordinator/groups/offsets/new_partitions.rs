@@ -189,10 +189,7 @@ fn commit_beginning(
     partition: PartitionIndex,
 ) {
     delete::before_commit(shard, turn, group, &topic.name, partition);
-    let offsets = &turn.hard().offsets;
-    let name = topic.name.as_str();
-    if offsets.get(group.as_str(), name, partition).is_some()
-        || offsets.pending().is_unstable(group.as_str(), name, partition)
+    if turn.hard().offsets.contains(group.as_str(), topic.name.as_str(), partition)
         || !turn.admit_growth()
     {
         return;

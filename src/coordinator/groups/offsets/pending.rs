@@ -97,8 +97,7 @@ impl PendingOffsets {
         let keys = self.open.remove(&producer).unwrap_or_default();
         let mut committed = Vec::new();
         for (group, topic, partition) in keys {
-            let own = self.take(producer, &group, &topic, partition, outcome);
-            if let Some(own) = own
+            if let Some(own) = self.take(producer, &group, &topic, partition, outcome)
                 && outcome == TransactionResult::Commit
             {
                 committed.push((group, topic, partition, own));

@@ -85,10 +85,6 @@ impl ShardProducerState {
         self.by_id.len() * PRODUCER_BYTES
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
-    }
-
     pub(crate) fn status(&self, producer: ProducerIdAndEpoch) -> ProducerStatus {
         match self.by_id.get(&producer.id) {
             Some(known) if producer.epoch < known.epoch => ProducerStatus::Fenced,
@@ -107,7 +103,7 @@ impl ShardProducerState {
 
     /// Records that a transactional record was written.
     pub(crate) fn record_write(&mut self, producer: ProducerIdAndEpoch) {
-        let known = self.entry(producer.id);
+        let known = self.by_id.entry(producer.id).or_insert(ProducerEntry::UNKNOWN);
         known.epoch = producer.epoch;
         known.in_transaction = true;
         known.recently_active = true;
@@ -155,10 +151,6 @@ impl ShardProducerState {
         self.by_id.shrink_to(self.by_id.len() + NEW_PRODUCERS_PER_SWEEP);
         self.swept_len = self.by_id.len();
     }
-
-    fn entry(&mut self, id: ProducerId) -> &mut ProducerEntry {
-        self.by_id.entry(id).or_insert(ProducerEntry::UNKNOWN)
-    }
 }
 
 /// The log expires a producer up to this long after its expiration time (Kafka's
@@ -168,7 +160,7 @@ const EXPIRATION_CHECK_INTERVAL_MS: i64 = 600_000;
 /// Starts the producer expiration timer if there are producers and it is not running.
 pub(super) fn schedule(shard: &GroupShard, turn: &mut GroupTurn<'_>) {
     let timer = GroupTimer::ProducerExpiry;
-    if !shard.producers.is_empty() && !turn.has_timer(&timer) {
+    if !shard.producers.by_id.is_empty() && !turn.has_timer(&timer) {
         let expiration_ms = shard.settings.producer_id_expiration_ms(turn.image);
         turn.set_timer(timer, expiration_ms.saturating_add(EXPIRATION_CHECK_INTERVAL_MS));
     }

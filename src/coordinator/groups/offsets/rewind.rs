@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use highwater_observe::warn;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 
+use super::committed::CommittedOffset;
 use super::records::OffsetCommitValue;
-use crate::GroupId;
 use crate::groups::{GroupRecord, GroupShard, GroupTurn};
 
 /// The log end offset of each partition of some topics, as recovery has found it.
@@ -43,20 +43,9 @@ fn rewind_committed(turn: &mut GroupTurn<'_>, ends: &RecoveredEnds) {
         for committed in offsets.of_group(group) {
             let end = ends.get(committed.topic).and_then(|ends| ends.get(&committed.partition));
             let Some(&end) = end.filter(|end| **end < committed.offset) else { continue };
-            let value = OffsetCommitValue {
-                offset: end,
-                leader_epoch: LeaderEpoch::NONE,
-                metadata: committed.metadata.to_owned(),
-                commit_timestamp: committed.commit_timestamp,
-                expire_timestamp: committed.expire_timestamp,
-                topic_id: committed.topic_id,
-            };
-            records.push(GroupRecord::OffsetCommit {
-                group: GroupId::new(group),
-                topic: committed.topic.clone(),
-                partition: committed.partition,
-                value: Some(value),
-            });
+            let lowered =
+                CommittedOffset { offset: end, leader_epoch: LeaderEpoch::NONE, ..committed };
+            records.push(lowered.to_record(group.into()));
         }
         let partitions = records.len() - count_before;
         if partitions > 0 {

@@ -51,7 +51,7 @@ fn abandoned_groups_are_packed_and_still_listed_and_fetched() {
             let offsets = fetch_all(&mut shard, &format!("g{number}"));
             assert_eq!(offsets, [("t".to_owned(), 1, number as i64)]);
         }
-        assert_eq!(shard.hard.offsets.groups().count(), GROUPS);
+        assert_eq!(shard.hard.offsets.group_names().count(), GROUPS);
         shard.restart();
         assert_eq!(list(&mut shard, &[], &[]), listed);
     }
