@@ -22,6 +22,7 @@ pub mod machine;
 pub mod offset_reset;
 mod packed;
 pub mod pattern;
+mod record_codec;
 mod request;
 pub mod runtime;
 pub mod share_state;

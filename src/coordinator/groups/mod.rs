@@ -25,7 +25,6 @@ pub(super) mod migration;
 mod offsets;
 mod ownership;
 pub mod plain_member;
-mod record_codec;
 pub mod records;
 mod settings;
 pub mod share;

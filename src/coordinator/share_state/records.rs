@@ -4,17 +4,15 @@
 //! A key is `type i16, group string, topic id, partition i32`; type 0 is a snapshot and type 1 an
 //! update. A value is `version i16` (0) followed by flexible fields.
 
-use highwater_types::wire::{
-    NoneIfNegative, StructReader, StructWriter, Wire, WireError, wire_structs,
-};
+use highwater_types::wire::{NoneIfNegative, StructReader, wire_structs};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::types::{SharePartitionKey, ShareState, StateBatch};
 use crate::machine::{InvalidRecord, KeyValue};
+use crate::record_codec::{DecodeError, RecordValue, decode_value, encode_value, key_of};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
-const VERSION: i16 = 0;
 
 /// One record of `__share_group_state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +58,9 @@ wire_structs! {
     }
 }
 
+impl RecordValue for SnapshotValue {}
+impl RecordValue for Update {}
+
 impl ShareRecord {
     pub fn key(&self) -> &SharePartitionKey {
         match self {
@@ -71,24 +72,15 @@ impl ShareRecord {
 /// Serializes a record exactly as Kafka 4.4 does.
 pub(super) fn encode(record: &ShareRecord) -> KeyValue {
     let (kind, value) = match record {
-        ShareRecord::Snapshot(_, snapshot) => (SNAPSHOT, Some(encode_value(&snapshot.to_value()))),
-        ShareRecord::Update(_, update) => (UPDATE, Some(encode_value(update))),
+        ShareRecord::Snapshot(_, snapshot) => (SNAPSHOT, encode_value(Some(&snapshot.to_value()))),
+        ShareRecord::Update(_, update) => (UPDATE, encode_value(Some(update))),
         ShareRecord::Tombstone(_) => (SNAPSHOT, None),
     };
     let SharePartitionKey { group, topic_id, partition } = record.key();
-    let mut key = StructWriter::inflexible();
-    key.i16(kind);
-    key.string(group);
+    let mut key = key_of(kind, group, None);
     key.uuid(*topic_id);
     key.i32(partition.get());
     KeyValue { key: key.into_bytes(), value }
-}
-
-fn encode_value(value: &impl Wire) -> Vec<u8> {
-    let mut w = StructWriter::default();
-    w.i16(VERSION);
-    value.write(&mut w, VERSION);
-    w.into_bytes()
 }
 
 /// Deserializes a record. Returns `None` for an unknown type, and for the tombstone of an update,
@@ -96,14 +88,6 @@ fn encode_value(value: &impl Wire) -> Vec<u8> {
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShareRecord>, InvalidRecord> {
     decode_record(key, value)
         .map_err(|error| InvalidRecord(format!("invalid share state record: {error}")))
-}
-
-#[derive(Debug, thiserror::Error)]
-enum DecodeError {
-    #[error(transparent)]
-    Malformed(#[from] WireError),
-    #[error("unknown value version {0}; it was probably written by a newer Kafka")]
-    Version(i16),
 }
 
 fn decode_record(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShareRecord>, DecodeError> {
@@ -117,18 +101,13 @@ fn decode_record(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShareRecord>
         topic_id: r.uuid()?,
         partition: PartitionIndex::new(r.i32()?),
     };
-    let Some(value) = value else {
-        return Ok((kind == SNAPSHOT).then_some(ShareRecord::Tombstone(key)));
-    };
-    let mut r = StructReader::new(value);
-    match r.i16()? {
-        VERSION if kind == SNAPSHOT => {
-            let snapshot = Snapshot::from_value(Wire::read(&mut r, VERSION)?);
-            Ok(Some(ShareRecord::Snapshot(key, snapshot)))
-        }
-        VERSION => Ok(Some(ShareRecord::Update(key, Wire::read(&mut r, VERSION)?))),
-        other => Err(DecodeError::Version(other)),
+    if kind == UPDATE {
+        return Ok(decode_value(value)?.map(|update| ShareRecord::Update(key, update)));
     }
+    Ok(Some(match decode_value(value)? {
+        Some(snapshot) => ShareRecord::Snapshot(key, Snapshot::from_value(snapshot)),
+        None => ShareRecord::Tombstone(key),
+    }))
 }
 
 impl Snapshot {

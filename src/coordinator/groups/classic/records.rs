@@ -14,8 +14,8 @@ use highwater_types::wire::{StructReader, wire_structs};
 use super::context::GroupContext;
 use super::group::{ClassicGroup, State};
 use super::member::{Member, Protocols};
-use crate::groups::record_codec::RecordValue;
 use crate::groups::{Client, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
+use crate::record_codec::RecordValue;
 use crate::{Footprint, GroupId, InstanceId, MemberId};
 
 wire_structs! {

@@ -16,8 +16,8 @@ use highwater_types::{PartitionIndex, Timestamp, TopicId, TopicName};
 use super::group::ConsumerGroup;
 use super::member::CurrentAssignment;
 use super::partitions::{self, TopicIdPartition};
-use crate::groups::record_codec::{RecordValue, ValidNames};
 use crate::groups::{GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
+use crate::record_codec::{RecordValue, ValidNames};
 use crate::{GroupId, InstanceId, MemberId};
 
 wire_structs! {

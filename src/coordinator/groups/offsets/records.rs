@@ -9,7 +9,7 @@
 use highwater_types::wire::{NoneAs, StructReader, StructWriter, wire_structs};
 use highwater_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
-use crate::groups::record_codec::RecordValue;
+use crate::record_codec::RecordValue;
 
 wire_structs! {
     /// A committed offset.

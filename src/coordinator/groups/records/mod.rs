@@ -12,11 +12,11 @@ use highwater_types::{PartitionIndex, TopicName};
 
 pub use super::GroupRecord;
 pub use super::offsets::records::OffsetCommitValue;
-use super::record_codec::{DecodeError, decode_value, decode_with, encode_value, key_of};
 use super::share::records::ShareGroupRecord;
 use super::streams::records::StreamsGroupRecord;
 use crate::GroupId;
 use crate::machine::{InvalidRecord, KeyValue};
+use crate::record_codec::{DecodeError, decode_value, decode_with, encode_value, key_of};
 
 /// Serializes a record exactly as Kafka 4.4 does.
 pub fn encode(record: &GroupRecord) -> KeyValue {

@@ -127,7 +127,7 @@ fn truncated_record_is_rejected() {
 
 #[test]
 fn unknown_value_version_is_rejected() {
-    let key = key_of(2, &"group".into(), None).into_bytes();
+    let key = key_of(2, &"group", None).into_bytes();
     let error = decode(&key, Some(&[0, 5])).expect_err("unknown");
     assert!(error.to_string().contains("version 5"), "{error}");
     assert!(decode(&key, Some(&[0xff, 0xff])).is_err());

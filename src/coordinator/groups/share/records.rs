@@ -7,10 +7,10 @@ use highwater_types::wire::{Encoding, StructReader, StructWriter, WireError, wir
 use highwater_types::{PartitionIndex, TopicId, TopicName};
 
 use crate::groups::consumer::records::{TargetAssignmentValue, TargetMemberValue, TargetTopic};
-use crate::groups::record_codec::{
+use crate::machine::KeyValue;
+use crate::record_codec::{
     DecodeError, RecordValue, ValidNames, decode_value, encode_value, key_of,
 };
-use crate::machine::KeyValue;
 use crate::{GroupId, MemberId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

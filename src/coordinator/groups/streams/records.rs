@@ -5,8 +5,8 @@
 use highwater_types::wire::{StructReader, wire_structs};
 
 use crate::groups::consumer::records::TargetAssignmentValue;
-use crate::groups::record_codec::{DecodeError, RecordValue, decode_value, encode_value, key_of};
 use crate::machine::KeyValue;
+use crate::record_codec::{DecodeError, RecordValue, decode_value, encode_value, key_of};
 use crate::{GroupId, MemberId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

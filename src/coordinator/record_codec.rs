@@ -1,13 +1,14 @@
-//! The framing that all records of `__consumer_offsets` share.
+//! The framing that the records of `__consumer_offsets` and `__share_group_state` share.
 //!
 //! A key is an `i16` record type followed by that type's fields, with `i16` string lengths. A value
 //! is an `i16` version followed by that version's fields, in the encoding of `types::wire`. A null
 //! value is a tombstone.
 
+use std::borrow::Borrow;
+
 use highwater_types::TopicName;
 use highwater_types::wire::{Encoding, StructReader, StructWriter, Wire, WireError};
 
-use crate::GroupId;
 use crate::machine::InvalidRecord;
 
 /// The value of one record type.
@@ -62,10 +63,10 @@ pub(super) enum DecodeError {
     Version(i16),
 }
 
-pub(super) fn key_of(kind: i16, group: &GroupId, second: Option<&str>) -> StructWriter {
+pub(super) fn key_of(kind: i16, group: &impl Borrow<str>, second: Option<&str>) -> StructWriter {
     let mut key = StructWriter::inflexible();
     key.i16(kind);
-    key.string(group.as_str());
+    key.string(group.borrow());
     if let Some(text) = second {
         key.string(text);
     }
