@@ -40,14 +40,10 @@ pub trait Machine: Debug + Send + Sized + 'static {
 
     /// Receives the log's producer state, once, before [`Machine::loaded`]. The log rejects writes
     /// that contradict that state.
-    fn restore_producers(&mut self, producers: &[LogProducer]) {
-        let _ = producers;
-    }
+    fn restore_producers(&mut self, _producers: &[LogProducer]) {}
 
     /// Called where a replayed log has lost entries, which may have superseded any earlier one.
-    fn apply_loss(hard: &mut Self::Hard) {
-        let _ = hard;
-    }
+    fn apply_loss(_hard: &mut Self::Hard) {}
 
     /// Called after the log was replayed: rebuilds the soft state and sets its timers.
     fn loaded(&mut self, turn: &mut Turn<'_, Self>);
@@ -74,26 +70,22 @@ pub trait Machine: Debug + Send + Sized + 'static {
 
     /// True if the command would create a group. Such commands are rejected before the pool is
     /// full, so that the members of existing groups can still return.
-    fn adds_group(&self, hard: &Self::Hard, command: &Self::Command) -> bool {
-        let _ = (hard, command);
+    fn adds_group(&self, _hard: &Self::Hard, _command: &Self::Command) -> bool {
         false
     }
 
     /// True if the command may need a lot of CPU time. Its turn then runs on the blocking pool.
-    fn is_slow(&self, hard: &Self::Hard, command: &Self::Command, now: Now) -> bool {
-        let _ = (hard, command, now);
+    fn is_slow(&self, _hard: &Self::Hard, _command: &Self::Command, _now: Now) -> bool {
         false
     }
 
     /// True if this record need not be atomic with the earlier records of its turn.
-    fn may_start_batch(record: &Self::Record) -> bool {
-        let _ = record;
+    fn may_start_batch(_record: &Self::Record) -> bool {
         false
     }
 
     /// Expires some idle entries early because memory is nearly exhausted. Returns their number.
-    fn evict_idle(&mut self, turn: &mut Turn<'_, Self>) -> usize {
-        let _ = turn;
+    fn evict_idle(&mut self, _turn: &mut Turn<'_, Self>) -> usize {
         0
     }
 }
@@ -235,16 +227,8 @@ impl<'a, M: Machine> Turn<'a, M> {
     /// Creates a turn with default size limits and unlimited memory.
     pub fn new(parts: TurnParts<'a, M>) -> Self {
         let TurnParts { now, image, ids, hard, effects, timers } = parts;
-        Self {
-            now,
-            image,
-            ids,
-            limits: &|| SizeLimits::DEFAULT,
-            admit_growth: &|_| true,
-            hard,
-            effects,
-            timers,
-        }
+        let limits = &|| SizeLimits::DEFAULT;
+        Self { now, image, ids, limits, admit_growth: &|_| true, hard, effects, timers }
     }
 
     /// Applies the limits of the shard's log and of the memory pool.

@@ -65,9 +65,9 @@ impl<K: Clone + Eq + Hash> Timers<K> {
     /// Removes and returns one timer that has expired at `now`.
     pub fn take_due(&mut self, now: Duration) -> Option<K> {
         while self.heap.peek().is_some_and(|scheduled| scheduled.0.due <= now) {
-            let Scheduled { sequence: number, timer, .. } = self.heap.pop()?.0;
+            let Scheduled { sequence, timer, .. } = self.heap.pop()?.0;
             match self.deadlines.get(&timer).copied() {
-                Some(deadline) if deadline.sequence != number => {}
+                Some(deadline) if deadline.sequence != sequence => {}
                 Some(deadline) if deadline.due <= now => {
                     self.deadlines.remove(&timer);
                     return Some(timer);
@@ -80,10 +80,10 @@ impl<K: Clone + Eq + Hash> Timers<K> {
     }
 
     fn schedule(&mut self, timer: K, due: Duration) {
-        let number = self.next_sequence;
+        let sequence = self.next_sequence;
         self.next_sequence += 1;
-        self.deadlines.insert(timer.clone(), Deadline { due, sequence: number, scheduled: due });
-        self.heap.push(Reverse(Scheduled { due, sequence: number, timer }));
+        self.deadlines.insert(timer.clone(), Deadline { due, sequence, scheduled: due });
+        self.heap.push(Reverse(Scheduled { due, sequence, timer }));
         if self.heap.len() > 2 * self.deadlines.len() + STALE_MAX {
             let deadlines = &self.deadlines;
             self.heap.retain(|Reverse(entry)| {

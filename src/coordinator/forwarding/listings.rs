@@ -5,8 +5,7 @@ use highwater_types::wire::{StructWriter, Wire, wire_structs};
 use highwater_types::{Offset, PartitionIndex};
 
 use super::{Decoder, Encoder};
-use crate::groups::GroupShard;
-use crate::groups::GroupSummary;
+use crate::groups::{GroupShard, GroupSummary};
 use crate::machine::Machine;
 use crate::runtime::ShardView;
 use crate::transactions::{

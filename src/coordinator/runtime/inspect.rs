@@ -3,8 +3,6 @@
 //! An inspection may walk millions of entries, so it runs on the blocking pool. The shard's
 //! commands wait meanwhile; other shards and the async threads do not.
 
-use std::future::Future;
-
 use highwater_types::PartitionIndex;
 use tokio::sync::oneshot;
 

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_env::spawn_blocking;
 use highwater_observe::{error, info};
 use highwater_types::Offset;
 
 use super::Host;
 use super::log::{Logged, LoggedEntry, Replayed, ShardLogError};
+use super::runner::on_blocking_pool;
 use super::shard::{Shard, State};
 use crate::machine::{Entry, LogProducer, Machine, Timers};
 
@@ -23,7 +23,7 @@ impl<M: Machine> Shard<M> {
         let coordinator = self.coordinator_name();
         let shard = self.number.get();
         let started = env.clock.monotonic();
-        let read = spawn_blocking(move || {
+        let read = on_blocking_pool(move || {
             let mut replay = Replay::<M>::default();
             log.replay(&mut |replayed| match replayed {
                 Replayed::Entry(entry) => replay.apply(coordinator, shard, entry),
@@ -35,16 +35,16 @@ impl<M: Machine> Shard<M> {
             replay.producers = log.producers()?;
             Ok(replay)
         });
-        match read.await {
-            Ok(Ok(replay)) => {
+        match read.await? {
+            Ok(replay) => {
                 let elapsed = env.clock.monotonic().saturating_sub(started);
                 metrics.coordinator_load_seconds.of(*coordinates).observe(elapsed);
                 info!(coordinator, shard, entries = replay.entries, "coordinator shard loaded");
                 Some(self.state(replay))
             }
             // The broker is shutting down and no longer opens logs, or the partition is moving.
-            Ok(Err(_)) if self.is_closed() || !self.log().is_served() => None,
-            Ok(Err(ShardLogError(error))) => {
+            Err(_) if self.is_closed() || !self.log().is_served() => None,
+            Err(ShardLogError(error)) => {
                 error!(
                     coordinator,
                     shard,
@@ -53,14 +53,12 @@ impl<M: Machine> Shard<M> {
                 );
                 None
             }
-            Err(panic) if panic.is_panic() => std::panic::resume_unwind(panic.into_panic()),
-            // The async runtime is shutting down.
-            Err(_) => None,
         }
     }
 
     fn state(&self, replay: Replay<M>) -> Box<State<M>> {
-        let mut machine = (self.shared.parts.machine)();
+        let Host { machine, memory, coordinates, .. } = &self.shared.parts;
+        let mut machine = machine();
         machine.restore_producers(&replay.producers);
         Box::new(State {
             machine,
@@ -70,11 +68,7 @@ impl<M: Machine> Shard<M> {
             next_token: 0,
             image_end: Offset::ZERO,
             written: self.log().sync_replayed(),
-            memory: self
-                .shared
-                .parts
-                .memory
-                .share(self.shared.parts.coordinates, &self.state_bytes),
+            memory: memory.share(*coordinates, &self.state_bytes),
         })
     }
 }

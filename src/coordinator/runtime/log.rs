@@ -1,7 +1,6 @@
 //! The interface through which the runtime reads and writes the log of a shard.
 
 use std::fmt::Debug;
-use std::future::Future;
 use std::pin::Pin;
 
 use highwater_types::{

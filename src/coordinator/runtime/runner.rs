@@ -235,9 +235,9 @@ impl<M: Machine> Shard<M> {
                         let shard = self.number.get();
                         error!(coordinator, shard, %error, "failed to append to the coordinator's log; reloading the shard");
                     }
-                    responses
-                        .into_iter()
-                        .for_each(|(sender, _)| respond(sender, Err(CallError::NotAvailable)));
+                    for (sender, _) in responses {
+                        respond(sender, Err(CallError::NotAvailable));
+                    }
                     return None;
                 }
             }
@@ -266,18 +266,22 @@ impl<M: Machine> Shard<M> {
             return;
         }
         let Some(durable) = written.and_then(|written| self.log().durable(written)) else {
-            let send = &self.shared.parts.effects;
-            return effects.into_iter().for_each(|effect| send(self.reference(), effect));
+            return self.send(effects);
         };
         let shard = Arc::clone(self);
         // Detached: the task ends with the sync. If the sync fails, the log directory and the shard
         // are offline.
         drop(env::spawn(async move {
             if durable.await.is_ok() {
-                let send = &shard.shared.parts.effects;
-                effects.into_iter().for_each(|effect| send(shard.reference(), effect));
+                shard.send(effects);
             }
         }));
+    }
+
+    fn send(&self, effects: Vec<M::Effect>) {
+        effects
+            .into_iter()
+            .for_each(|effect| (self.shared.parts.effects)(self.reference(), effect));
     }
 
     fn turn<T>(
@@ -324,7 +328,7 @@ impl<M: Machine> Shard<M> {
 }
 
 /// Runs `work` off the async threads. `None` if the runtime is shutting down.
-async fn on_blocking_pool<T: Send + 'static>(
+pub(super) async fn on_blocking_pool<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     match env::spawn_blocking(work).await {

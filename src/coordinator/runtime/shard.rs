@@ -268,7 +268,10 @@ impl<M: Machine> Shard<M> {
         let mut mailbox = self.mailbox.lock();
         if mailbox.len() == 0 && mailbox.events == PendingEvents::default() || mailbox.closed {
             mailbox.running = false;
-            let state = load_state.state.take().filter(|_| !mailbox.closed);
+            if mailbox.closed {
+                load_state.state = None;
+            }
+            let state = load_state.state.take();
             *self.idle_state.lock() = LoadState { state, failed_at: load_state.failed_at };
             return None;
         }

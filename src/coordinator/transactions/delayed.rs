@@ -4,7 +4,6 @@
 //! to 100 ms. Here they wait for completion, which takes milliseconds, and then execute in arrival
 //! order.
 
-use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use super::{
@@ -31,22 +30,17 @@ pub(super) struct PendingCommand {
     pub(super) deadline: Option<Duration>,
 }
 
-/// The delayed commands of each transactional id, in arrival order and therefore in deadline order.
-#[derive(Debug, Default)]
-pub(super) struct DelayedCommands {
-    by_id: HashMap<TransactionalId, VecDeque<PendingCommand>>,
-}
-
 /// Delays a command until the transaction has completed.
 pub(super) fn delay(
     shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
     mut pending: PendingCommand,
 ) {
-    let Some(id) = id_of(&pending.command).cloned() else { return };
-    let waiting = shard.delayed.by_id.entry(id.clone()).or_default();
+    let Some((id, rejection)) = rejection_of(&pending.command) else { return };
+    let id = id.clone();
+    let waiting = shard.delayed.entry(id.clone()).or_default();
     if waiting.len() >= DELAYED_MAX {
-        return reject(turn, &pending);
+        return turn.respond(pending.token, rejection);
     }
     let deadline = *pending.deadline.get_or_insert(turn.now.monotonic.saturating_add(DELAY_MAX));
     waiting.push_back(pending);
@@ -62,7 +56,7 @@ pub(super) fn retry_delayed(
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
 ) {
-    let Some(waiting) = shard.delayed.by_id.remove(id) else { return };
+    let Some(waiting) = shard.delayed.remove(id) else { return };
     turn.cancel_timer(&TransactionTimer::Waiting(id.clone()));
     for pending in waiting {
         shard.execute(turn, pending);
@@ -75,16 +69,18 @@ pub(super) fn reject_expired(
     turn: &mut TransactionTurn<'_>,
     id: TransactionalId,
 ) {
-    let Some(waiting) = shard.delayed.by_id.get_mut(&id) else { return };
+    let Some(waiting) = shard.delayed.get_mut(&id) else { return };
     let now = turn.now.monotonic;
     while let Some(pending) =
         waiting.pop_front_if(|pending| pending.deadline.is_none_or(|at| at <= now))
     {
-        reject(turn, &pending);
+        if let Some((_, rejection)) = rejection_of(&pending.command) {
+            turn.respond(pending.token, rejection);
+        }
     }
     match waiting.front().and_then(|pending| pending.deadline) {
         Some(deadline) => set_timer(turn, id, deadline),
-        None => drop(shard.delayed.by_id.remove(&id)),
+        None => drop(shard.delayed.remove(&id)),
     }
 }
 
@@ -95,30 +91,15 @@ fn set_timer(turn: &mut TransactionTurn<'_>, id: TransactionalId, deadline: Dura
     turn.set_timer(TransactionTimer::Waiting(id), left_ms);
 }
 
-fn reject(turn: &mut TransactionTurn<'_>, pending: &PendingCommand) {
+/// The transactional id of a command that can be delayed, and its response if the wait fails.
+fn rejection_of(command: &TransactionCommand) -> Option<(&TransactionalId, TransactionReply)> {
     use TransactionCommand as Command;
     use TransactionReply as Reply;
     let error = TransactionError::ConcurrentTransactions;
-    let reply = match &pending.command {
-        Command::InitProducer(_) => Reply::InitProducer(Err(error)),
-        Command::AddPartitions(_) => Reply::AddPartitions(Err(error)),
-        Command::End(_) => Reply::End(Err(error)),
-        Command::VerifyPartitions(_)
-        | Command::MarkersWritten { .. }
-        | Command::Describe(_)
-        | Command::List(_)
-        | Command::Overview => return,
-    };
-    turn.respond(pending.token, reply);
-}
-
-/// The transactional id of a command that can be delayed.
-fn id_of(command: &TransactionCommand) -> Option<&TransactionalId> {
-    use TransactionCommand as Command;
     match command {
-        Command::InitProducer(request) => Some(&request.id),
-        Command::AddPartitions(request) => Some(&request.id),
-        Command::End(request) => Some(&request.id),
+        Command::InitProducer(request) => Some((&request.id, Reply::InitProducer(Err(error)))),
+        Command::AddPartitions(request) => Some((&request.id, Reply::AddPartitions(Err(error)))),
+        Command::End(request) => Some((&request.id, Reply::End(Err(error)))),
         Command::VerifyPartitions(_)
         | Command::MarkersWritten { .. }
         | Command::Describe(_)

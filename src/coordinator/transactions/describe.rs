@@ -25,8 +25,8 @@ pub(super) fn describe(
     }
     let metadata = hard.lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
     let mut description = TransactionDescription::from(&metadata);
-    if let Some(missing) = shard.pending_markers.missing(id.as_str()) {
-        description.partitions = missing.to_vec();
+    if let Some(progress) = shard.pending_markers.get(id) {
+        description.partitions.clone_from(&progress.missing);
     }
     Ok(description)
 }
@@ -47,7 +47,9 @@ impl From<&Transaction> for TransactionDescription {
 /// exhausts its work budget.
 pub(super) fn list(turn: &TransactionTurn<'_>, filter: &ListFilter) -> Vec<TransactionListing> {
     let mut listed = Vec::new();
-    let push = |id: &str, metadata: &Transaction| listed.push(TransactionListing::of(id, metadata));
+    let push = |id: &str, Transaction { producer, state, .. }: &Transaction| {
+        listed.push(TransactionListing { id: id.into(), producer: producer.id, state: *state });
+    };
     if let Err(error) = for_each_listed(turn.hard(), filter, turn.now.wall, push) {
         warn!(%error, "ListTransactions pattern is too expensive; the response is incomplete");
     }
@@ -75,12 +77,6 @@ pub fn for_each_listed(
         }
     }
     Ok(())
-}
-
-impl TransactionListing {
-    fn of(id: &str, metadata: &Transaction) -> Self {
-        Self { id: id.into(), producer: metadata.producer.id, state: metadata.state }
-    }
 }
 
 /// As in Kafka, an id that never started a transaction counts as very old.

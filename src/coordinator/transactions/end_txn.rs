@@ -105,13 +105,10 @@ fn check_can_delay(metadata: &Transaction, request: &End) -> Result<(), Transact
 }
 
 fn validate_v1(metadata: &Transaction, request: &End) -> Result<EndAction, TransactionError> {
-    use TransactionState as S;
     check_client(metadata, request.producer)?;
-    match (metadata.state, request.outcome) {
-        (S::Ongoing, _) => Ok(EndAction::Prepare),
-        (S::CompleteCommit, TransactionResult::Commit)
-        | (S::CompleteAbort, TransactionResult::Abort) => Ok(EndAction::AlreadyComplete),
-        _ => Err(TransactionError::InvalidState),
+    match metadata.state {
+        TransactionState::Ongoing => Ok(EndAction::Prepare),
+        _ => validate_retry(metadata, request),
     }
 }
 
@@ -119,17 +116,24 @@ fn validate_v2(metadata: &Transaction, request: &End) -> Result<EndAction, Trans
     use TransactionState as S;
     let is_complete = matches!(metadata.state, S::CompleteCommit | S::CompleteAbort);
     if is_complete && is_retry(metadata, request.producer) {
-        return match (metadata.state, request.outcome) {
-            (S::CompleteCommit, TransactionResult::Commit)
-            | (S::CompleteAbort, TransactionResult::Abort) => Ok(EndAction::AlreadyComplete),
-            _ => Err(TransactionError::InvalidState),
-        };
+        return validate_retry(metadata, request);
     }
     check_client(metadata, request.producer)?;
     match (metadata.state, request.outcome) {
         (S::Ongoing, _) => Ok(EndAction::Prepare),
         (S::Empty | S::CompleteCommit | S::CompleteAbort, TransactionResult::Abort) => {
             Ok(EndAction::Prepare)
+        }
+        _ => Err(TransactionError::InvalidState),
+    }
+}
+
+/// A retry must ask for the outcome with which the transaction has completed.
+fn validate_retry(metadata: &Transaction, request: &End) -> Result<EndAction, TransactionError> {
+    match (metadata.state, request.outcome) {
+        (TransactionState::CompleteCommit, TransactionResult::Commit)
+        | (TransactionState::CompleteAbort, TransactionResult::Abort) => {
+            Ok(EndAction::AlreadyComplete)
         }
         _ => Err(TransactionError::InvalidState),
     }

@@ -49,11 +49,6 @@ pub(super) struct ExpiryRound {
     no_eviction_before: Duration,
 }
 
-/// Schedules the first expiration round after a load.
-pub(super) fn loaded(shard: &TransactionShard, turn: &mut TransactionTurn<'_>) {
-    set_timer(shard, turn);
-}
-
 /// Aborts a transaction whose timeout has expired.
 pub(super) fn timed_out(
     shard: &mut TransactionShard,
@@ -91,7 +86,7 @@ pub(super) fn expire(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_
     let expired = longest_idle(scanned, usize::MAX, turn.now.expiry, idle_min_ms);
     shard.metrics.transactional_ids_expired.add(expired.len() as u64);
     expired.into_iter().for_each(|id| turn.write(TransactionRecord { id, value: None }));
-    set_timer(shard, turn);
+    schedule(shard, turn);
 }
 
 /// Expires some of the longest-idle ids early and returns their number.
@@ -128,7 +123,8 @@ fn longest_idle(
     ids.into_iter().take(count_max).map(|(_, id)| id.into()).collect()
 }
 
-fn set_timer(shard: &TransactionShard, turn: &mut TransactionTurn<'_>) {
+/// Schedules the next turn of the current round, or else the next round.
+pub(super) fn schedule(shard: &TransactionShard, turn: &mut TransactionTurn<'_>) {
     let delay_ms = match shard.expiry.cursor.is_finished() {
         true => shard.settings.remove_expired_transaction_cleanup_interval_ms,
         false => TURN_GAP_MS,

@@ -3,7 +3,6 @@
 //! An id without an open transaction is stored packed, in about 30 bytes plus the id itself.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::OnceLock;
 
 use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion,
@@ -31,24 +30,9 @@ pub struct TransactionsHard {
     /// Ids that have not been idle since a loss in the log; see `losses`.
     doubtful: HashSet<TransactionalId>,
     doubtful_bytes: usize,
-    /// `idle`, unpacked for the accessors that return references. The broker itself never calls
-    /// them.
-    unpacked: OnceLock<HashMap<TransactionalId, Transaction>>,
 }
 
 impl TransactionsHard {
-    /// The metadata of a transactional id. The first call for an idle id after a change unpacks all
-    /// idle ids.
-    pub fn get(&self, id: &str) -> Option<&Transaction> {
-        self.active.get(id).or_else(|| self.idle.get(id).and_then(|_| self.unpacked().get(id)))
-    }
-
-    /// All transactional ids, in arbitrary order. The first call after a change unpacks all idle
-    /// ids.
-    pub fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
-        self.active.iter().chain(self.unpacked())
-    }
-
     /// A copy of the metadata of a transactional id.
     pub(super) fn lookup(&self, id: &str) -> Option<Transaction> {
         self.active.get(id).cloned().or_else(|| self.idle.get(id).map(unpack))
@@ -56,11 +40,10 @@ impl TransactionsHard {
 
     /// Ids whose ongoing transaction an external system decides, in arbitrary order.
     pub fn two_phase_ids(&self) -> impl Iterator<Item = &TransactionalId> {
-        let is_two_phase = |transaction: &Transaction| {
-            transaction.state == super::TransactionState::Ongoing
-                && transaction.timeout_ms == super::init_producer_id::NO_TIMEOUT_MS
-        };
-        self.active().filter_map(move |(id, transaction)| is_two_phase(transaction).then_some(id))
+        self.active().filter_map(|(id, transaction)| {
+            let is_ongoing = transaction.state == TransactionState::Ongoing;
+            (is_ongoing && transaction.deadline().is_none()).then_some(id)
+        })
     }
 
     /// Ids whose transaction is ongoing or prepared, in arbitrary order.
@@ -102,7 +85,6 @@ impl TransactionsHard {
     pub(super) fn apply(&mut self, entry: &Entry<TransactionRecord>) {
         // Neither Kafka nor this broker writes to this topic transactionally.
         let Entry::Record(TransactionRecord { id, value }) = entry else { return };
-        self.unpacked.take();
         let is_idle = value.as_ref().is_none_or(|(transaction, _)| transaction.state.is_idle());
         if is_idle && self.doubtful.remove(id) && self.doubtful.is_empty() {
             self.doubtful.shrink_to_fit();
@@ -124,10 +106,6 @@ impl TransactionsHard {
         if before.is_none() {
             self.idle.remove(id.as_str());
         }
-    }
-
-    fn unpacked(&self) -> &HashMap<TransactionalId, Transaction> {
-        self.unpacked.get_or_init(|| self.idle().map(|(id, idle)| (id.into(), idle)).collect())
     }
 }
 

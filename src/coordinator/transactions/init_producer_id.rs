@@ -48,15 +48,11 @@ pub(super) fn init(
         }
         TransactionState::Ongoing => {
             abort(shard, turn, &request.id, AbortCause::Fenced)?;
-            let has_ended = turn
-                .hard()
-                .lookup(request.id.as_str())
-                .is_some_and(|transaction| transaction.state.is_idle());
-            return if has_ended {
-                init(shard, turn, request)
-            } else {
-                Err(Rejection::RetryAfterCompletion)
-            };
+            let aborted = turn.hard().lookup(request.id.as_str());
+            if !aborted.is_some_and(|transaction| transaction.state.is_idle()) {
+                return Err(Rejection::RetryAfterCompletion);
+            }
+            return init(shard, turn, request);
         }
         _ => {}
     }
@@ -88,10 +84,7 @@ fn check_expected_producer(
     let had_last_epoch = current.id == metadata.previous_id
         && is_exhausted_epoch(current.epoch)
         && !metadata.is_kept();
-    match is_current || had_last_epoch {
-        true => Ok(()),
-        false => Err(TransactionError::ProducerFenced),
-    }
+    if is_current || had_last_epoch { Ok(()) } else { Err(TransactionError::ProducerFenced) }
 }
 
 /// The next state of an idle transactional id when its producer initializes.
@@ -143,7 +136,7 @@ pub struct TwoPhase {
 
 /// Hands an ongoing transaction to a new producer, and returns that producer's id and epoch. The
 /// timeout of the request applies to this transaction too.
-pub(super) fn keep(
+fn keep(
     shard: &TransactionShard,
     turn: &mut TransactionTurn<'_>,
     request: &InitProducer,

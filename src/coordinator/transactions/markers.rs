@@ -1,8 +1,6 @@
 //! The second phase of a commit or abort: writes a marker to every partition, then the completion
 //! record (Kafka's `TransactionMarkerChannelManager`).
 
-use std::collections::HashMap;
-
 use highwater_metadata::cluster_version;
 use highwater_types::{TopicPartition, TransactionResult, Uuid};
 
@@ -19,25 +17,12 @@ pub const GATEWAY_TRANSACTIONS: &str = "__gateway_transactions";
 /// After a load such a transaction stays open for this long, so that the gateway can ask.
 const CHECK_BACK_GRACE_MS: i64 = 60_000;
 
-/// The prepared transactions whose markers are being written.
-#[derive(Debug, Default)]
-pub(super) struct PendingMarkers {
-    by_id: HashMap<TransactionalId, MarkerProgress>,
-}
-
 #[derive(Debug)]
-struct MarkerProgress {
+pub(super) struct MarkerProgress {
     /// The id of the current effect. Results of other effects are ignored.
     effect_id: Uuid,
     /// The partitions that still lack a marker.
-    missing: Vec<TopicPartition>,
-}
-
-impl PendingMarkers {
-    /// The partitions that still lack a marker, or `None` if no markers are being written.
-    pub(super) fn missing(&self, id: &str) -> Option<&[TopicPartition]> {
-        self.by_id.get(id).map(|progress| &progress.missing[..])
-    }
+    pub(super) missing: Vec<TopicPartition>,
 }
 
 /// Writes the prepare record and requests the markers.
@@ -55,25 +40,26 @@ pub(super) fn prepare(
 
 /// After a load, resumes prepared transactions and starts the timeouts of ongoing ones.
 pub(super) fn loaded(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>) {
-    let of = |wanted: fn(TransactionState) -> bool, turn: &TransactionTurn<'_>| {
-        let found = turn.hard().active().filter(|(_, metadata)| wanted(metadata.state));
-        let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
-        // Sort, so that the same log always yields the same effects in the same order.
-        ids.sort_unstable();
-        ids
-    };
-    for id in of(|state| state == TransactionState::Ongoing, turn) {
+    for id in ids_in(turn, |state| state == TransactionState::Ongoing) {
         let Some(open) = turn.hard().lookup(id.as_str()) else { continue };
         shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
-        start_timeout_after(
-            turn,
-            &id,
-            if is_half_message(&open) { CHECK_BACK_GRACE_MS } else { i64::MIN },
-        );
+        let wait_min_ms = if is_half_message(&open) { CHECK_BACK_GRACE_MS } else { i64::MIN };
+        start_timeout_after(turn, &id, wait_min_ms);
     }
-    for id in of(TransactionState::is_ending, turn) {
+    for id in ids_in(turn, TransactionState::is_ending) {
         request_markers(shard, turn, &id);
     }
+}
+
+/// Sorted, so that the same log always yields the same effects in the same order.
+fn ids_in(
+    turn: &TransactionTurn<'_>,
+    wanted: fn(TransactionState) -> bool,
+) -> Vec<TransactionalId> {
+    let found = turn.hard().active().filter(|(_, metadata)| wanted(metadata.state));
+    let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
+    ids.sort_unstable();
+    ids
 }
 
 /// True for a transaction of the gateway, which asks its sender for the outcome.
@@ -116,11 +102,11 @@ pub(super) fn markers_written(
     effect_id: Uuid,
     written: &[TopicPartition],
 ) {
-    let progress = shard.pending_markers.by_id.get_mut(id);
+    let progress = shard.pending_markers.get_mut(id);
     let Some(progress) = progress.filter(|progress| progress.effect_id == effect_id) else {
         return;
     };
-    if written.len() >= progress.missing.len() && written == progress.missing {
+    if written == progress.missing {
         progress.missing.clear();
     } else {
         progress.missing.retain(|partition| !written.contains(partition));
@@ -154,13 +140,13 @@ fn request_markers(
         partitions: metadata.partitions.to_vec(),
     };
     let progress = MarkerProgress { effect_id, missing: markers.partitions.clone() };
-    shard.pending_markers.by_id.insert(id.clone(), progress);
+    shard.pending_markers.insert(id.clone(), progress);
     turn.emit(TransactionEffect::WriteMarkers(markers));
 }
 
 /// Writes the completion record and retries the commands that were delayed for it.
 fn complete(shard: &mut TransactionShard, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    shard.pending_markers.by_id.remove(id);
+    shard.pending_markers.remove(id);
     let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
     let completed = metadata.completed(turn.now.wall);
     write(turn, id, completed);

@@ -113,7 +113,7 @@ impl Transaction {
 
     /// Reinitializes the producer with the next epoch. `last_epoch` is the epoch that may retry.
     pub(super) fn with_next_epoch(&self, last_epoch: ProducerEpoch, now: Timestamp) -> Self {
-        Self { producer: self.bumped_producer(), last_epoch, ..self.to_empty(now) }
+        Self { producer: bumped(self.producer), last_epoch, ..self.to_empty(now) }
     }
 
     /// Reinitializes the producer with a new producer id.
@@ -209,13 +209,13 @@ impl Transaction {
             };
         }
         // The successor has another producer id, but the markers need that of the records.
-        Self { version, producer: self.bumped_producer(), next_epoch: client.epoch, ..next }
+        Self { version, producer: bumped(self.producer), next_epoch: client.epoch, ..next }
     }
 
     /// Prepares a coordinator-initiated abort under transaction version 1, and fences the producer.
     pub(super) fn fenced(&self, now: Timestamp) -> Self {
         let prepared = self.prepared(TransactionResult::Abort, TransactionVersion::V1, None, now);
-        Self { producer: self.bumped_producer(), last_epoch: ProducerEpoch::NONE, ..prepared }
+        Self { producer: bumped(self.producer), last_epoch: ProducerEpoch::NONE, ..prepared }
     }
 
     /// Transitions to `CompleteCommit` or `CompleteAbort` once all markers are written.
@@ -235,10 +235,6 @@ impl Transaction {
 
     fn transition(&self, state: TransactionState, now: Timestamp) -> Self {
         Self { previous_id: self.producer.id, state, last_update: now, ..self.clone() }
-    }
-
-    fn bumped_producer(&self) -> ProducerIdAndEpoch {
-        bumped(self.producer)
     }
 
     fn successor(&self) -> Option<ProducerIdAndEpoch> {

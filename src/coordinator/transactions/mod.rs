@@ -32,6 +32,7 @@ mod test_coordinator;
 #[cfg(test)]
 mod tests;
 
+use std::collections::{HashMap, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -40,9 +41,9 @@ use highwater_observe::Metrics;
 use highwater_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 use self::add_partitions::TopicIds;
-use self::delayed::{DelayedCommands, PendingCommand};
+use self::delayed::PendingCommand;
 use self::expiry::ExpiryRound;
-use self::markers::PendingMarkers;
+use self::markers::MarkerProgress;
 use crate::TransactionalId;
 use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 pub use commands::{
@@ -77,9 +78,10 @@ pub struct TransactionShard {
     producer_ids: Arc<dyn ProducerIdSource>,
     metrics: Arc<Metrics>,
     /// Prepared transactions whose markers are being written.
-    pending_markers: PendingMarkers,
-    /// Commands that wait for a prepared transaction to complete.
-    delayed: DelayedCommands,
+    pending_markers: HashMap<TransactionalId, MarkerProgress>,
+    /// Commands that wait for a prepared transaction to complete, in arrival order and therefore in
+    /// deadline order.
+    delayed: HashMap<TransactionalId, VecDeque<PendingCommand>>,
     /// The progress of transactional id expiration.
     expiry: ExpiryRound,
     /// The ids of the topics that open transactions wrote to.
@@ -106,8 +108,8 @@ impl TransactionShard {
             settings,
             producer_ids,
             metrics,
-            pending_markers: PendingMarkers::default(),
-            delayed: DelayedCommands::default(),
+            pending_markers: HashMap::new(),
+            delayed: HashMap::new(),
             expiry: ExpiryRound::default(),
             topic_ids: TopicIds::default(),
         }
@@ -130,15 +132,17 @@ impl TransactionShard {
         use TransactionReply as Reply;
         let response = match &pending.command {
             Command::InitProducer(request) => {
-                init_producer_id::init(self, turn, request).into_response(Reply::InitProducer)
+                unless_delayed(init_producer_id::init(self, turn, request)).map(Reply::InitProducer)
             }
             Command::AddPartitions(request) => {
-                add_partitions::add(self, turn, request).into_response(Reply::AddPartitions)
+                unless_delayed(add_partitions::add(self, turn, request)).map(Reply::AddPartitions)
             }
             Command::VerifyPartitions(request) => {
                 Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, request)))
             }
-            Command::End(request) => end_txn::end(self, turn, request).into_response(Reply::End),
+            Command::End(request) => {
+                unless_delayed(end_txn::end(self, turn, request)).map(Reply::End)
+            }
             Command::MarkersWritten { id, effect_id, partitions } => {
                 markers::markers_written(self, turn, id, *effect_id, partitions);
                 Some(Reply::MarkersWritten)
@@ -171,25 +175,12 @@ impl From<TransactionError> for Rejection {
     }
 }
 
-/// Converts the result of a command into its response.
-trait IntoResponse<T> {
-    /// Returns `None` if the command must be delayed.
-    fn into_response(
-        self,
-        reply: impl FnOnce(Result<T, TransactionError>) -> TransactionReply,
-    ) -> Option<TransactionReply>;
-}
-
-impl<T> IntoResponse<T> for Result<T, Rejection> {
-    fn into_response(
-        self,
-        reply: impl FnOnce(Result<T, TransactionError>) -> TransactionReply,
-    ) -> Option<TransactionReply> {
-        match self {
-            Ok(done) => Some(reply(Ok(done))),
-            Err(Rejection::Final(error)) => Some(reply(Err(error))),
-            Err(Rejection::RetryAfterCompletion) => None,
-        }
+/// Returns `None` if the command must be delayed.
+fn unless_delayed<T>(result: Result<T, Rejection>) -> Option<Result<T, TransactionError>> {
+    match result {
+        Ok(done) => Some(Ok(done)),
+        Err(Rejection::Final(error)) => Some(Err(error)),
+        Err(Rejection::RetryAfterCompletion) => None,
     }
 }
 
@@ -251,7 +242,7 @@ impl Machine for TransactionShard {
     fn loaded(&mut self, turn: &mut TransactionTurn<'_>) {
         markers::loaded(self, turn);
         losses::loaded(self, turn);
-        expiry::loaded(self, turn);
+        expiry::schedule(self, turn);
     }
 
     /// Deleted topics are dropped from a transaction when it ends.

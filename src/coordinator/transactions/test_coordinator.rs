@@ -103,8 +103,8 @@ impl TestCoordinator {
         self.restart();
     }
 
-    pub(super) fn get(&self, id: &str) -> &Transaction {
-        self.hard.get(id).expect("a known transactional id")
+    pub(super) fn get(&self, id: &str) -> Transaction {
+        self.hard.lookup(id).expect("a known transactional id")
     }
 }
 

@@ -105,7 +105,7 @@ impl Broker {
     pub(super) fn is_idle(&self) -> bool {
         let is_idle =
             |state: TransactionState| state != TransactionState::Ongoing && !state.is_ending();
-        self.shard.hard.iter().all(|(_, known)| is_idle(known.state))
+        self.shard.hard.active().all(|(_, known)| is_idle(known.state))
     }
 
     pub(super) fn arrives(&mut self, exchange: Exchange, request: Request, oracle: &Oracle) {

@@ -20,7 +20,7 @@ fn eviction_removes_the_longest_idle_ids_and_spares_recent_or_open_ones() {
     assert!((0..800).all(|n| is_known(&coordinator, format!("old-{n}")) == (n >= 110)));
     while coordinator.turn(TransactionShard::evict_idle) > 0 {}
     coordinator.restart();
-    assert_eq!(coordinator.hard.iter().count(), 81);
+    assert_eq!(coordinator.hard.active().count() + coordinator.hard.idle().count(), 81);
     assert!((0..80).all(|n| is_known(&coordinator, format!("new-{n}"))));
     assert_eq!(coordinator.get("open").state, S::Ongoing);
 }

@@ -122,13 +122,13 @@ fn unused_transactional_id_expires() {
         let mut coordinator = TestCoordinator::new(2);
         coordinator.put("t", known(state, V1));
         coordinator.advance_ms(604_799_999);
-        assert!(coordinator.hard.get("t").is_some());
+        assert!(coordinator.hard.lookup("t").is_some());
         coordinator.advance_ms(3_600_000);
-        assert!(coordinator.hard.get("t").is_none(), "{state:?}");
+        assert!(coordinator.hard.lookup("t").is_none(), "{state:?}");
         let tombstone = coordinator.log.last().expect("written");
         assert_eq!((&tombstone.key[..], &tombstone.value), (&b"\0\0\0\x01t"[..], &None));
         coordinator.restart();
-        assert!(coordinator.hard.get("t").is_none());
+        assert!(coordinator.hard.lookup("t").is_none());
         assert_eq!(coordinator.metrics.transactional_ids_expired.get(), 1);
         assert_eq!(
             coordinator.init("t", Some(producer(1000, 5))),
@@ -164,7 +164,7 @@ fn many_transactional_ids_expire_over_several_turns() {
         largest = largest.max(coordinator.log.len() - written);
         written = coordinator.log.len();
     }
-    assert_eq!(coordinator.hard.iter().count(), 0);
+    assert_eq!(coordinator.hard.active().count() + coordinator.hard.idle().count(), 0);
     assert_eq!(coordinator.log.len() - before, 2_500);
     assert!(largest <= 1_000, "{largest}");
 }

@@ -122,6 +122,6 @@ fn keeping_waits_for_a_transaction_that_is_ending_and_then_finds_none() {
     let token = coordinator.send(init_command(KEEP));
     coordinator.write_markers();
     assert!(matches!(coordinator.take(token), Some(TransactionReply::InitProducer(Ok(_)))));
-    let Transaction { state, producer: me, timeout_ms, .. } = *coordinator.get("t");
+    let Transaction { state, producer: me, timeout_ms, .. } = coordinator.get("t");
     assert_eq!((state, me, timeout_ms), (S::Empty, producer(42, 102), i32::MAX));
 }
