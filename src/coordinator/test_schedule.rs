@@ -3,9 +3,7 @@
 //! All randomness comes from one sequence, and simultaneous events run in insertion order, so a
 //! seed reproduces a run.
 
-use std::cmp::{Ordering, Reverse};
-use std::collections::BinaryHeap;
-use std::collections::binary_heap::PeekMut;
+use std::collections::BTreeMap;
 
 use highwater_env::{Random, SeededRandom};
 
@@ -27,14 +25,9 @@ pub(super) struct Schedule<E> {
     /// False once fault injection has stopped.
     pub(super) faulty: bool,
     pub(super) random: SeededRandom,
-    queue: BinaryHeap<Reverse<Scheduled<E>>>,
+    /// By time, and then by the order of insertion.
+    queue: BTreeMap<(u64, u64), E>,
     next_number: u64,
-}
-
-struct Scheduled<E> {
-    at_ms: u64,
-    number: u64,
-    event: E,
 }
 
 impl<E> Schedule<E> {
@@ -43,7 +36,7 @@ impl<E> Schedule<E> {
             now_ms: 0,
             faulty: true,
             random: SeededRandom::new(seed),
-            queue: BinaryHeap::new(),
+            queue: BTreeMap::new(),
             next_number: 0,
         }
     }
@@ -57,15 +50,15 @@ impl<E> Schedule<E> {
     /// Schedules an event at an absolute time.
     pub(super) fn add_at(&mut self, at_ms: u64, event: E) {
         self.next_number += 1;
-        self.queue.push(Reverse(Scheduled { at_ms, number: self.next_number, event }));
+        self.queue.insert((at_ms, self.next_number), event);
     }
 
     /// Takes the next event due by `end_ms` and advances the clock to it. Returns the elapsed time
     /// with the event.
     pub(super) fn next_by(&mut self, end_ms: u64) -> Option<(u64, E)> {
-        let next = self.queue.peek_mut().filter(|next| next.0.at_ms <= end_ms)?;
-        let Reverse(next) = PeekMut::pop(next);
-        Some((self.pass_until(next.at_ms), next.event))
+        let next = self.queue.first_entry().filter(|next| next.key().0 <= end_ms)?;
+        let ((at_ms, _), event) = next.remove_entry();
+        Some((self.pass_until(at_ms), event))
     }
 
     /// Advances the clock and returns the elapsed time.
@@ -76,7 +69,7 @@ impl<E> Schedule<E> {
 
     /// Retains only the events that `is_kept` selects.
     pub(super) fn retain(&mut self, is_kept: impl Fn(&E) -> bool) {
-        self.queue.retain(|Reverse(scheduled)| is_kept(&scheduled.event));
+        self.queue.retain(|_, event| is_kept(event));
     }
 
     /// True with probability `1 / odds` while faults are injected.
@@ -87,25 +80,5 @@ impl<E> Schedule<E> {
     /// A random number below `bound`, or 0 if `bound` is 0.
     pub(super) fn below(&self, bound: u64) -> u64 {
         self.random.next_u64() % bound.max(1)
-    }
-}
-
-impl<E> PartialEq for Scheduled<E> {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl<E> Eq for Scheduled<E> {}
-
-impl<E> PartialOrd for Scheduled<E> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<E> Ord for Scheduled<E> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (self.at_ms, self.number).cmp(&(other.at_ms, other.number))
     }
 }

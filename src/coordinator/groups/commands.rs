@@ -16,7 +16,7 @@ use crate::{GroupId, TransactionalId};
 pub(crate) const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 /// A client request with its context.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Call<R> {
     /// The API version of the request, on which some rules depend.
     pub version: i16,

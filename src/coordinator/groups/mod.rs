@@ -183,7 +183,7 @@ pub enum HardGroup {
 }
 
 commands! {
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     enum GroupCommand -> GroupReply {
         Join(Call<JoinGroupRequest>) -> JoinGroupResponse,
         Sync(Call<SyncGroupRequest>) -> SyncGroupResponse,

@@ -15,7 +15,7 @@ use crate::groups::{Call, Client, GroupReply};
 use crate::request::commands;
 
 commands! {
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     enum ShareGroupCommand -> ShareGroupReply {
         Heartbeat(Call<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
         Describe(GroupId) -> DescribedGroup,

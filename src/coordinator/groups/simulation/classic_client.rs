@@ -1,7 +1,6 @@
 //! A simulated eager classic consumer, which revokes all partitions before it rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_types::error_code::ErrorCode;
@@ -14,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use super::client::{Client, Membership, Positions, Request, call, fetch_offsets, group, text};
+use super::client::{Client, Membership, Positions, call, fetch_offsets, group, text};
 use super::{PARTITIONS, TOPIC};
 use crate::groups::test_groups::error_of;
 use crate::groups::{GroupCommand, GroupReply};
@@ -59,63 +58,53 @@ impl ClassicClient {
         }
     }
 
-    fn join(&self) -> Request {
-        let member = self.member.clone();
-        Rc::new(move || {
-            let subscription = ConsumerProtocolSubscription::default()
-                .with_topics(vec![StrBytes::from_static_str(TOPIC)]);
-            let protocol = JoinGroupRequestProtocol::default()
-                .with_name(StrBytes::from_static_str("range"))
-                .with_metadata(versioned(&subscription));
-            GroupCommand::Join(call(
-                9,
-                JoinGroupRequest::default()
-                    .with_group_id(group())
-                    .with_session_timeout_ms(SESSION_MS)
-                    .with_rebalance_timeout_ms(REBALANCE_MS)
-                    .with_member_id(text(&member.id))
-                    .with_group_instance_id(member.instance.as_deref().map(text))
-                    .with_protocol_type(StrBytes::from_static_str("consumer"))
-                    .with_protocols(vec![protocol]),
-            ))
-        })
+    fn join(&self) -> GroupCommand {
+        let subscription = ConsumerProtocolSubscription::default()
+            .with_topics(vec![StrBytes::from_static_str(TOPIC)]);
+        let protocol = JoinGroupRequestProtocol::default()
+            .with_name(StrBytes::from_static_str("range"))
+            .with_metadata(versioned(&subscription));
+        GroupCommand::Join(call(
+            9,
+            JoinGroupRequest::default()
+                .with_group_id(group())
+                .with_session_timeout_ms(SESSION_MS)
+                .with_rebalance_timeout_ms(REBALANCE_MS)
+                .with_member_id(text(&self.member.id))
+                .with_group_instance_id(self.member.instance.as_deref().map(text))
+                .with_protocol_type(StrBytes::from_static_str("consumer"))
+                .with_protocols(vec![protocol]),
+        ))
     }
 
-    fn sync(&self, assignments: &BTreeMap<String, Vec<i32>>) -> Request {
-        let member = self.member.clone();
-        let assignments = assignments.clone();
-        Rc::new(move || {
-            let assignment = |(id, partitions): (&String, &Vec<i32>)| {
-                SyncGroupRequestAssignment::default()
-                    .with_member_id(text(id))
-                    .with_assignment(encode_assignment(partitions))
-            };
-            GroupCommand::Sync(call(
-                5,
-                SyncGroupRequest::default()
-                    .with_group_id(group())
-                    .with_generation_id(member.epoch)
-                    .with_member_id(text(&member.id))
-                    .with_group_instance_id(member.instance.as_deref().map(text))
-                    .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
-                    .with_protocol_name(Some(StrBytes::from_static_str("range")))
-                    .with_assignments(assignments.iter().map(assignment).collect()),
-            ))
-        })
+    fn sync(&self, assignments: &BTreeMap<String, Vec<i32>>) -> GroupCommand {
+        let assignment = |(id, partitions): (&String, &Vec<i32>)| {
+            SyncGroupRequestAssignment::default()
+                .with_member_id(text(id))
+                .with_assignment(encode_assignment(partitions))
+        };
+        GroupCommand::Sync(call(
+            5,
+            SyncGroupRequest::default()
+                .with_group_id(group())
+                .with_generation_id(self.member.epoch)
+                .with_member_id(text(&self.member.id))
+                .with_group_instance_id(self.member.instance.as_deref().map(text))
+                .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
+                .with_protocol_name(Some(StrBytes::from_static_str("range")))
+                .with_assignments(assignments.iter().map(assignment).collect()),
+        ))
     }
 
-    fn heartbeat(&self) -> Request {
-        let member = self.member.clone();
-        Rc::new(move || {
-            GroupCommand::Heartbeat(call(
-                4,
-                HeartbeatRequest::default()
-                    .with_group_id(group())
-                    .with_generation_id(member.epoch)
-                    .with_member_id(text(&member.id))
-                    .with_group_instance_id(member.instance.as_deref().map(text)),
-            ))
-        })
+    fn heartbeat(&self) -> GroupCommand {
+        GroupCommand::Heartbeat(call(
+            4,
+            HeartbeatRequest::default()
+                .with_group_id(group())
+                .with_generation_id(self.member.epoch)
+                .with_member_id(text(&self.member.id))
+                .with_group_instance_id(self.member.instance.as_deref().map(text)),
+        ))
     }
 
     fn joined(&mut self, response: &JoinGroupResponse) {
@@ -125,14 +114,11 @@ impl ClassicClient {
                 self.member.epoch = response.generation_id;
                 let mut assignments = BTreeMap::new();
                 if response.leader == response.member_id && !response.skip_assignment {
-                    let ids: Vec<_> = response
-                        .members
-                        .iter()
-                        .map(|member| member.member_id.to_string())
-                        .collect();
+                    let members = &response.members;
                     for partition in 0..PARTITIONS {
-                        let owner = &ids[usize::try_from(partition).expect("positive") % ids.len()];
-                        assignments.entry(owner.clone()).or_insert_with(Vec::new).push(partition);
+                        let index = usize::try_from(partition).expect("positive") % members.len();
+                        let owner = members[index].member_id.to_string();
+                        assignments.entry(owner).or_insert_with(Vec::new).push(partition);
                     }
                 }
                 self.phase = Phase::Sync(assignments);
@@ -175,7 +161,7 @@ impl ClassicClient {
 }
 
 impl Client for ClassicClient {
-    fn next(&mut self, now_ms: u64) -> Option<Request> {
+    fn next(&mut self, now_ms: u64) -> Option<GroupCommand> {
         let last = std::mem::replace(&mut self.sends, Sends::Other);
         match &self.phase {
             Phase::Fenced => None,
@@ -199,7 +185,7 @@ impl Client for ClassicClient {
         }
     }
 
-    fn on_response(&mut self, _now_ms: u64, reply: GroupReply) {
+    fn on_response(&mut self, reply: GroupReply) {
         match reply {
             GroupReply::Join(response) => self.joined(&response),
             GroupReply::Sync(response) => self.synced(&response),

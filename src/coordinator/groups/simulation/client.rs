@@ -1,7 +1,6 @@
 //! The interface of a simulated client, and the requests common to both protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -14,16 +13,14 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{GROUP, TOPIC};
+pub(super) use crate::groups::commands::text;
 use crate::groups::{Call, Client as Caller, GroupCommand, GroupReply};
-
-/// Builds a request; called once for each transmission.
-pub(super) type Request = Rc<dyn Fn() -> GroupCommand>;
 
 /// A client with at most one request in flight.
 pub(super) trait Client {
     /// The next request to send, if any.
-    fn next(&mut self, now_ms: u64) -> Option<Request>;
-    fn on_response(&mut self, now_ms: u64, reply: GroupReply);
+    fn next(&mut self, now_ms: u64) -> Option<GroupCommand>;
+    fn on_response(&mut self, reply: GroupReply);
     /// Handles a request timeout.
     fn on_timeout(&mut self);
     /// True if the last request may be delivered twice. Commits are ordered on one connection, so a
@@ -75,29 +72,25 @@ impl Positions {
         }
     }
 
-    pub(super) fn commit(&self, member: &Membership) -> Request {
-        let offsets = self.0.clone();
-        let member = member.clone();
-        Rc::new(move || {
-            let partition = |(partition, offset): (&i32, &i64)| {
-                OffsetCommitRequestPartition::default()
-                    .with_partition_index(*partition)
-                    .with_committed_offset(*offset)
-                    .with_committed_metadata(Some(StrBytes::default()))
-            };
-            let topic = OffsetCommitRequestTopic::default()
-                .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
-                .with_partitions(offsets.iter().map(partition).collect());
-            GroupCommand::CommitOffsets(call(
-                9,
-                OffsetCommitRequest::default()
-                    .with_group_id(group())
-                    .with_generation_id_or_member_epoch(member.epoch)
-                    .with_member_id(text(&member.id))
-                    .with_group_instance_id(member.instance.as_deref().map(text))
-                    .with_topics(vec![topic]),
-            ))
-        })
+    pub(super) fn commit(&self, member: &Membership) -> GroupCommand {
+        let partition = |(partition, offset): (&i32, &i64)| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(*partition)
+                .with_committed_offset(*offset)
+                .with_committed_metadata(Some(StrBytes::default()))
+        };
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+            .with_partitions(self.0.iter().map(partition).collect());
+        GroupCommand::CommitOffsets(call(
+            9,
+            OffsetCommitRequest::default()
+                .with_group_id(group())
+                .with_generation_id_or_member_epoch(member.epoch)
+                .with_member_id(text(&member.id))
+                .with_group_instance_id(member.instance.as_deref().map(text))
+                .with_topics(vec![topic]),
+        ))
     }
 }
 
@@ -110,21 +103,19 @@ pub(super) struct Membership {
     pub(super) epoch: i32,
 }
 
-pub(super) fn fetch_offsets(partitions: Vec<i32>, member: Option<Membership>) -> Request {
-    Rc::new(move || {
-        let topic = OffsetFetchRequestTopics::default()
-            .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
-            .with_partition_indexes(partitions.clone());
-        let mut requested = OffsetFetchRequestGroup::default()
-            .with_group_id(group())
-            .with_member_epoch(-1)
-            .with_topics(Some(vec![topic]));
-        if let Some(member) = &member {
-            requested.member_id = Some(text(&member.id));
-            requested.member_epoch = member.epoch;
-        }
-        GroupCommand::FetchOffsets { version: 9, group: requested, require_stable: false }
-    })
+pub(super) fn fetch_offsets(partitions: Vec<i32>, member: Option<Membership>) -> GroupCommand {
+    let topic = OffsetFetchRequestTopics::default()
+        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+        .with_partition_indexes(partitions);
+    let mut requested = OffsetFetchRequestGroup::default()
+        .with_group_id(group())
+        .with_member_epoch(-1)
+        .with_topics(Some(vec![topic]));
+    if let Some(member) = &member {
+        requested.member_id = Some(text(&member.id));
+        requested.member_epoch = member.epoch;
+    }
+    GroupCommand::FetchOffsets { version: 9, group: requested, require_stable: false }
 }
 
 pub(super) fn call<R>(version: i16, request: R) -> Call<R> {
@@ -133,8 +124,4 @@ pub(super) fn call<R>(version: i16, request: R) -> Call<R> {
 
 pub(super) fn group() -> GroupId {
     GroupId(StrBytes::from_static_str(GROUP))
-}
-
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

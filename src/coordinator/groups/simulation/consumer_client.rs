@@ -2,7 +2,6 @@
 //! acknowledges it.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use highwater_types::TopicId;
 use highwater_types::error_code::ErrorCode;
@@ -13,7 +12,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::TOPIC;
-use super::client::{Client, Membership, Positions, Request, call, fetch_offsets, group, text};
+use super::client::{Client, Membership, Positions, call, fetch_offsets, group, text};
+use crate::groups::commands::wire_id;
 use crate::groups::test_groups::error_of;
 use crate::groups::{GroupCommand, GroupReply};
 
@@ -53,34 +53,30 @@ impl ConsumerClient {
         }
     }
 
-    fn heartbeat(&self) -> Request {
-        let member = self.member.clone();
-        let fields = self.fields;
+    fn heartbeat(&self) -> GroupCommand {
+        let member = &self.member;
         let owned: Vec<i32> = self.owned.iter().copied().collect();
-        let topic_id = uuid::Uuid::from_bytes(self.topic_id.to_bytes());
-        Rc::new(move || {
-            let mut request = ConsumerGroupHeartbeatRequest::default()
-                .with_group_id(group())
-                .with_member_id(text(&member.id))
-                .with_member_epoch(member.epoch)
-                .with_instance_id(member.instance.as_deref().map(text))
-                .with_rebalance_timeout_ms(-1)
-                .with_subscribed_topic_names(None)
-                .with_topic_partitions(None);
-            if fields == HeartbeatFields::Everything {
-                request.rebalance_timeout_ms = REBALANCE_MS;
-                request.subscribed_topic_names =
-                    Some(vec![TopicName(StrBytes::from_static_str(TOPIC))]);
-            }
-            if fields != HeartbeatFields::Nothing {
-                let partitions = TopicPartitions::default()
-                    .with_topic_id(topic_id)
-                    .with_partitions(owned.clone());
-                let some = if owned.is_empty() { Vec::new() } else { vec![partitions] };
-                request.topic_partitions = Some(some);
-            }
-            GroupCommand::ConsumerHeartbeat(call(1, request))
-        })
+        let mut request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group())
+            .with_member_id(text(&member.id))
+            .with_member_epoch(member.epoch)
+            .with_instance_id(member.instance.as_deref().map(text))
+            .with_rebalance_timeout_ms(-1)
+            .with_subscribed_topic_names(None)
+            .with_topic_partitions(None);
+        if self.fields == HeartbeatFields::Everything {
+            request.rebalance_timeout_ms = REBALANCE_MS;
+            request.subscribed_topic_names =
+                Some(vec![TopicName(StrBytes::from_static_str(TOPIC))]);
+        }
+        if self.fields != HeartbeatFields::Nothing {
+            let partitions = TopicPartitions::default()
+                .with_topic_id(wire_id(self.topic_id))
+                .with_partitions(owned.clone());
+            let some = if owned.is_empty() { Vec::new() } else { vec![partitions] };
+            request.topic_partitions = Some(some);
+        }
+        GroupCommand::ConsumerHeartbeat(call(1, request))
     }
 
     fn on_heartbeat_response(&mut self, response: ConsumerGroupHeartbeatResponse) {
@@ -124,7 +120,7 @@ impl ConsumerClient {
 }
 
 impl Client for ConsumerClient {
-    fn next(&mut self, now_ms: u64) -> Option<Request> {
+    fn next(&mut self, now_ms: u64) -> Option<GroupCommand> {
         let committed = std::mem::replace(&mut self.commits, false);
         if self.fenced {
             return None;
@@ -146,7 +142,7 @@ impl Client for ConsumerClient {
         (!self.positions.is_empty()).then(|| self.positions.commit(&self.member))
     }
 
-    fn on_response(&mut self, _now_ms: u64, reply: GroupReply) {
+    fn on_response(&mut self, reply: GroupReply) {
         let code = match reply {
             GroupReply::ConsumerHeartbeat(response) => return self.on_heartbeat_response(response),
             GroupReply::CommitOffsets(response) => response.topics[0].partitions[0].error_code,

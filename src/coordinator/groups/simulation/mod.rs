@@ -19,11 +19,11 @@ mod transactions_model;
 use std::collections::HashMap;
 
 use self::classic_client::ClassicClient;
-use self::client::{Client, Request};
+use self::client::Client;
 use self::consumer_client::ConsumerClient;
 use self::oracle::Oracle;
 use super::test_groups::TestGroups;
-use super::{GroupReply, GroupSettings};
+use super::{GroupCommand, GroupReply, GroupSettings};
 use crate::machine::Token;
 use crate::test_schedule::{Schedule, seeds};
 
@@ -98,7 +98,7 @@ enum Event {
     /// A client may send its next request.
     Tick(usize),
     /// A request reaches the coordinator.
-    Arrives(Exchange, Request),
+    Arrives(Exchange, GroupCommand),
     /// A response reaches the client.
     Response(Exchange, GroupReply),
     Timeout(Exchange),
@@ -160,14 +160,13 @@ impl Simulation {
         match event {
             Event::Tick(index) => self.tick(index),
             Event::Arrives(exchange, request) => {
-                let token = self.shard.send(request());
+                let token = self.shard.send(request);
                 self.in_flight.insert(token, exchange);
             }
             Event::Response(exchange, reply) => {
                 if let Some(member) = self.waiting(exchange) {
                     member.waits_for = None;
-                    let now_ms = self.schedule.now_ms;
-                    self.members[exchange.member].client.on_response(now_ms, reply);
+                    member.client.on_response(reply);
                 }
             }
             Event::Timeout(exchange) => {
@@ -217,7 +216,7 @@ impl Simulation {
         self.schedule.add_in(50, 500, Event::Tick(index));
     }
 
-    fn transmit(&mut self, exchange: Exchange, request: Request) {
+    fn transmit(&mut self, exchange: Exchange, request: GroupCommand) {
         self.schedule.add_in(REQUEST_TIMEOUT_MS, 1, Event::Timeout(exchange));
         if self.schedule.one_in(20) {
             return;

@@ -31,8 +31,8 @@ impl Oracle {
 
     /// Asserts that no committed offset decreases.
     fn check_offsets(&mut self, shard: &mut TestGroups) {
-        let build_request = fetch_offsets((0..PARTITIONS).collect(), None);
-        let GroupReply::FetchOffsets(group) = shard.call(build_request()) else {
+        let request = fetch_offsets((0..PARTITIONS).collect(), None);
+        let GroupReply::FetchOffsets(group) = shard.call(request) else {
             panic!("unexpected response type")
         };
         for partition in group.topics.iter().flat_map(|topic| &topic.partitions) {

@@ -93,7 +93,7 @@ enum Event {
     /// A producer may take its next step.
     Tick(usize),
     /// A command reaches the shard.
-    Arrives(Sender, Box<dyn Fn() -> GroupCommand>),
+    Arrives(Sender, Box<GroupCommand>),
     /// A response reaches a producer.
     Response(usize, u64, Vec<i16>),
     Timeout(usize, u64),
@@ -173,7 +173,7 @@ impl Simulation {
         match event {
             Event::Tick(index) => self.tick(index),
             Event::Arrives(sender, command) => {
-                let token = self.shard.send(command());
+                let token = self.shard.send(*command);
                 self.sender.insert(token, sender);
             }
             Event::Response(index, exchange, codes) => self.on_response(index, exchange, &codes),
@@ -308,17 +308,12 @@ impl Simulation {
             TransactionVersion::V2 => 5,
         };
         let sender = Sender::Commit { producer: index, exchange };
-        let command = move || GroupCommand::CommitInTransaction(call(version, request.clone()));
+        let command = GroupCommand::CommitInTransaction(call(version, request));
         self.transmit(index, sender, command);
         self.schedule.add_in(REQUEST_TIMEOUT_MS, 1, Event::Timeout(index, exchange));
     }
 
-    fn transmit(
-        &mut self,
-        index: usize,
-        sender: Sender,
-        command: impl Fn() -> GroupCommand + Clone + 'static,
-    ) {
+    fn transmit(&mut self, index: usize, sender: Sender, command: GroupCommand) {
         if self.schedule.one_in(20) {
             return;
         }
@@ -361,7 +356,7 @@ impl Simulation {
     fn send_marker(&mut self, marker: TransactionMarker) {
         if self.coordinator.is_ending(&marker) {
             if !self.schedule.one_in(10) {
-                let command = Box::new(move || GroupCommand::EndTransaction(marker));
+                let command = Box::new(GroupCommand::EndTransaction(marker));
                 self.schedule.add_in(0, 100, Event::Arrives(Sender::Marker(marker), command));
             }
             self.schedule.add_in(REQUEST_TIMEOUT_MS, 500, Event::SendMarker(marker));
@@ -372,7 +367,7 @@ impl Simulation {
         for effect in std::mem::take(&mut self.shard.effects_emitted) {
             let GroupEffect::VerifyTransaction(sender) = effect else { panic!("{effect:?}") };
             let verdict = self.coordinator.verify(&sender);
-            let command = Box::new(move || GroupCommand::TransactionVerified {
+            let command = Box::new(GroupCommand::TransactionVerified {
                 effect_id: sender.effect_id,
                 producer: sender.producer.id,
                 verdict,

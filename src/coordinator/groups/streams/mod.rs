@@ -70,7 +70,7 @@ pub struct StreamsGroups {
 }
 
 commands! {
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     enum StreamsCommand -> StreamsReply {
         Heartbeat(Box<Call<HeartbeatRequest>>) -> HeartbeatReply,
         Describe(GroupId) -> DescribedGroup,
