@@ -19,7 +19,6 @@ mod commands;
 mod consumer;
 mod dispatch;
 mod idle;
-mod interest;
 mod listing;
 pub(super) mod migration;
 mod offsets;
@@ -43,7 +42,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_observe::Metrics;
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{PartitionIndex, ProducerId, TopicName, TransactionMarker, Uuid};
+use highwater_types::{PartitionIndex, ProducerId, Timestamp, TopicName, TransactionMarker, Uuid};
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
@@ -68,12 +67,11 @@ use self::consumer::records::{
     ConsumerGroupValue, ConsumerMemberValue, CurrentAssignmentValue, RegularExpressionValue,
     TargetAssignmentValue, TargetMemberValue,
 };
-use self::interest::NewPartitionProgress;
-use self::offsets::cleanup::{Deletions, Expiry};
 use self::offsets::committed::CommittedOffsets;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::records::OffsetCommitValue;
 use self::offsets::verifications::Verifications;
+use self::offsets::{Deletions, Expiry};
 use self::share::records::ShareGroupRecord;
 use self::share::{ShareGroupCommand, ShareGroupReply, ShareGroups, ShareGroupsHard, StateChanges};
 use self::streams::group::StreamsGroupsHard;
@@ -90,9 +88,8 @@ pub use consumer::epoch::TopicVisibility;
 pub(crate) use idle::{IdleGroup, with_group};
 pub(crate) use listing::GroupKind;
 pub use listing::{GroupFilter, GroupSummary};
-pub use offsets::RecoveredEnds;
-pub use offsets::cleanup::OffsetKeeper;
 pub use offsets::mirror::{CopiedOffset, MirrorCommand};
+pub use offsets::{OffsetKeeper, RecoveredEnds};
 pub use settings::{GroupSettings, Migration, PROTECT_POSITIONS};
 pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 
@@ -116,7 +113,7 @@ pub struct GroupShard {
     /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
     pub expiry: Expiry,
-    pub(crate) new_partitions: NewPartitionProgress,
+    new_partitions: NewPartitionProgress,
     /// Deletions that span several turns.
     pub deletions: Deletions,
     /// The estimated memory used by `classic`.
@@ -152,6 +149,24 @@ impl GroupShard {
             streams,
         }
     }
+}
+
+/// What a shard needs to start its groups at the beginning of new partitions.
+#[derive(Debug, Default)]
+struct NewPartitionProgress {
+    /// The serial number of the last entry of `Image::new_partitions` that was handled.
+    handled: u64,
+    /// The topics that regular expressions have begun to match in this turn.
+    newly_matched: Vec<Interest>,
+}
+
+/// A group subscribes to a topic, or has committed an offset of it.
+#[derive(Debug)]
+struct Interest {
+    group: GroupId,
+    topic: TopicName,
+    /// It has done so at least since this time.
+    since: Timestamp,
 }
 
 /// The hard state of a shard of the group coordinator: the result of replaying its records.

@@ -17,7 +17,8 @@
 //! idle transactional ids are expired early; when it is full, commands that would grow the state
 //! are rejected.
 //!
-//! CPU-intensive turns and inspections (`inspect`) move the state to the blocking pool.
+//! CPU-intensive turns move the state to the blocking pool, and so do inspections, which may walk
+//! millions of entries for a listing or for metrics. Only the commands of that shard wait.
 //!
 //! A shard is loaded from its log on the blocking pool when its first command arrives. If an append
 //! fails, the state no longer matches the log, so the shard is unloaded and all waiting callers get
@@ -31,7 +32,6 @@
 //! names the broker at which the client should retry.
 
 mod append;
-mod inspect;
 mod load;
 mod log;
 mod memory;
@@ -53,14 +53,13 @@ use parking_lot::RwLock;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-pub use self::inspect::{Inspected, ShardView};
 pub use self::log::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, Replayed, ShardLog, ShardLogError, Written,
 };
 pub use self::memory::StateMemory;
 use self::scheduler::Scheduler;
 use self::shard::Shard;
-use crate::machine::Machine;
+use crate::machine::{Machine, Now};
 
 #[cfg(test)]
 mod tests;
@@ -321,5 +320,66 @@ impl<M: Machine> Drop for Coordinator<M> {
 impl<M: Machine> std::fmt::Debug for Coordinator<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Coordinator").field("shards", &self.open_shards().len()).finish()
+    }
+}
+
+/// The state that an inspection can read.
+pub struct ShardView<'a, M: Machine> {
+    pub machine: &'a M,
+    pub hard: &'a M::Hard,
+    pub now: Now,
+    written: Option<Written>,
+}
+
+/// A queued inspection; it gets an error if the shard cannot be loaded.
+type Inspection<M> = Box<dyn FnOnce(Result<ShardView<'_, M>, CallError>) + Send>;
+
+/// The result of an inspection, which may reflect records that are not yet synced.
+pub struct Inspected<T> {
+    value: T,
+    durable: Option<LogFuture<Result<(), ShardLogError>>>,
+}
+
+impl<T> Inspected<T> {
+    /// Returns the result once the records that it reflects are durable, as responses to clients
+    /// require.
+    pub async fn durable(self) -> Result<T, CallError> {
+        if let Some(durable) = self.durable {
+            durable.await.map_err(|_| CallError::NotAvailable)?;
+        }
+        Ok(self.value)
+    }
+}
+
+impl<M: Machine> Coordinator<M> {
+    /// Calls `read` with the state of a shard. It is queued before this returns, and skipped if the
+    /// future has been dropped.
+    pub fn inspect<T, F>(
+        &self,
+        shard: PartitionIndex,
+        read: F,
+    ) -> impl Future<Output = Result<Inspected<T>, CallError>> + Send + use<M, T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&ShardView<'_, M>) -> T + Send + 'static,
+    {
+        let shard = self.local_shard(shard);
+        let (sender, receiver) = oneshot::channel();
+        if let Some(shard) = &shard {
+            shard.queue_inspection(Box::new(move |view| {
+                if !sender.is_closed() {
+                    drop(sender.send(view.map(|view| (read(&view), view.written))));
+                }
+            }));
+        }
+        async move {
+            let shard = shard.ok_or(CallError::GivenUp)?;
+            let (value, written) = match receiver.await.unwrap_or(Err(CallError::GivenUp)) {
+                Ok(response) => response,
+                Err(error) => return Err(explain(&**shard.log(), error).await),
+            };
+            let durable = written.and_then(|written| shard.log().durable(written));
+            Ok(Inspected { value, durable })
+        }
     }
 }

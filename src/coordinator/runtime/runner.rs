@@ -10,9 +10,8 @@ use highwater_types::Uuid;
 use tokio::sync::oneshot;
 
 use super::append::TurnOutput;
-use super::inspect::{Inspection, ShardView};
 use super::shard::{Burst, LoadState, PendingEvents, Queued, Shard, State};
-use super::{CallError, CallResult, Host, Written};
+use super::{CallError, CallResult, Host, Inspection, ShardView, Written};
 use crate::machine::{Growth, Machine, Now, SizeLimits, Token, Turn, TurnParts};
 
 /// The most commands per burst: enough to amortize the append, few enough not to starve other

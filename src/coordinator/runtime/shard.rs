@@ -12,10 +12,9 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::inspect::Inspection;
 use super::log::ShardLog;
 use super::memory::StateShare;
-use super::{CallError, CallResult, ShardRef, Shared, Written};
+use super::{CallError, CallResult, Inspection, ShardRef, Shared, Written};
 use crate::machine::{Machine, Timers, Token};
 
 /// The most commands queued per shard. Further ones fail with a retriable error.

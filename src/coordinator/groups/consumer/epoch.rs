@@ -14,8 +14,7 @@ use super::metadata_hash::{self, Locality};
 use super::records::{ConsumerGroupValue, RegularExpressionValue};
 use super::soft_state;
 use crate::GroupId;
-use crate::groups::interest::Interest;
-use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup};
+use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup, Interest};
 use crate::pattern::{WorkBudget, topics_matching};
 
 /// When to bump the group epoch.

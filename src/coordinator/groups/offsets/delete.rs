@@ -6,10 +6,12 @@
 //! deleted topic. A group is deleted after its offsets, and only then is the response sent. If a
 //! member joins in between, the group survives without the offsets deleted so far.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 
+use highwater_metadata::Image;
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{PartitionIndex, TopicName};
+use highwater_types::{PartitionIndex, TopicId, TopicName};
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{
@@ -17,7 +19,6 @@ use kafka_protocol::messages::offset_delete_response::{
 };
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::cleanup::Deletions;
 use crate::GroupId;
 use crate::groups::commands::{code_of, text};
 use crate::groups::{
@@ -25,6 +26,42 @@ use crate::groups::{
     consumer, streams, with_group,
 };
 use crate::machine::Token;
+
+/// Deletions in progress. This is soft state: a reload detects deleted topics again, and the client
+/// retries DeleteGroups.
+#[derive(Debug, Default)]
+pub struct Deletions {
+    topics: BTreeSet<(TopicName, TopicId)>,
+    groups: VecDeque<(GroupId, Token)>,
+    /// For offsets whose records have no topic id: the id that the topic had when the shard was
+    /// loaded.
+    assumed_ids: HashMap<TopicName, TopicId>,
+    /// The deleted topics at the last check. A mirror's topic can be deleted twice with one id.
+    removed_topics: Option<Arc<VecDeque<TopicId>>>,
+}
+
+impl Deletions {
+    /// True on the first call, and whenever a topic was deleted since the previous call.
+    fn needs_topic_check(&mut self, image: &Image) -> bool {
+        let checked = self.removed_topics.replace(Arc::clone(&image.removed_topics));
+        checked.is_none_or(|checked| !Arc::ptr_eq(&checked, &image.removed_topics))
+    }
+
+    /// True if an offset with the recorded id `id` belongs to the topic whose id is `current`.
+    fn is_of_topic(&mut self, topic: &TopicName, id: TopicId, current: TopicId) -> bool {
+        let id = if id.is_zero() {
+            *self.assumed_ids.entry(topic.clone()).or_insert(current)
+        } else {
+            id
+        };
+        id == current
+    }
+
+    /// True for a deleted topic whose offsets are still being deleted.
+    pub(super) fn is_deleted(&self, topic: &TopicName, id: TopicId) -> bool {
+        !self.topics.is_empty() && self.topics.contains(&(topic.clone(), id))
+    }
+}
 
 /// Handles OffsetDelete. Deleting an offset that does not exist is not an error.
 pub(crate) fn delete(

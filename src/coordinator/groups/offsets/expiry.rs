@@ -4,9 +4,8 @@
 //! Every `offsets.retention.check.interval.ms` a round checks all groups. It is spread over several
 //! turns, so that commands never wait for a whole round.
 
-use highwater_types::{PartitionIndex, Timestamp, TopicName};
+use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName};
 
-use super::cleanup::ExpiryRound;
 use super::committed::CommittedOffset;
 use super::delete::{self, RECORDS_PER_TURN, TURN_GAP_MS, delete_group_metadata, tombstone};
 use super::{mirror, new_partitions, producer_state};
@@ -23,6 +22,38 @@ const CHECKS_PER_TURN: usize = 1_000;
 
 /// The number of packed groups that are scanned at a time.
 const SCAN_STEP: usize = 64;
+
+#[derive(Debug, Default)]
+pub struct Expiry {
+    round: ExpiryRound,
+    /// A commit that changes nothing is written only if the stored one is this old. Offsets expire
+    /// that much later, so that none expires early.
+    pub commit_refresh_ms: i64,
+    /// `None` if every offset expires after `offsets.retention.minutes`.
+    pub keeper: Option<Box<dyn OffsetKeeper>>,
+}
+
+/// Decides which offsets outlast their retention time.
+pub trait OffsetKeeper: std::fmt::Debug + Send + Sync {
+    /// Must not block.
+    fn keeps(&self, topic: &TopicName, partition: PartitionIndex, offset: Offset) -> bool;
+}
+
+/// The groups that the current expiration round has yet to check.
+#[derive(Debug, Default)]
+struct ExpiryRound {
+    groups: Vec<GroupId>,
+    idle_groups: ScanCursor,
+    packed_offsets: ScanCursor,
+}
+
+impl ExpiryRound {
+    fn is_finished(&self) -> bool {
+        self.groups.is_empty()
+            && self.idle_groups.is_finished()
+            && self.packed_offsets.is_finished()
+    }
+}
 
 /// After a load, deletes the offsets of topics that no longer exist, adds those of new partitions,
 /// and starts the expiration timers.

@@ -12,8 +12,8 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::cleanup::Deletions;
 use super::committed::{CommittedOffset, CommittedOffsets};
+use super::delete::Deletions;
 use super::member_epochs;
 use crate::groups::commands::{text, wire_id};
 use crate::groups::{

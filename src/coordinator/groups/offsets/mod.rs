@@ -21,7 +21,6 @@
 //! - A group gets offset 0 in a partition that is newer than its interest in it (`new_partitions`).
 //! - The broker can keep offsets beyond their retention time (`OffsetKeeper`).
 
-pub(crate) mod cleanup;
 mod commit;
 pub(crate) mod committed;
 mod delete;
@@ -42,8 +41,9 @@ pub(crate) mod verifications;
 
 use super::{GroupShard, GroupTurn};
 pub(super) use commit::{commit, commit_error, commit_grows};
-pub(super) use delete::{delete, delete_group, resume_deletions};
-pub(super) use expiry::{expire, loaded};
+pub(super) use delete::{Deletions, delete, delete_group, resume_deletions};
+pub use expiry::OffsetKeeper;
+pub(super) use expiry::{Expiry, expire, loaded};
 pub(super) use fetch::fetch;
 pub(super) use new_partitions::{start_at_beginning, start_newly_matched};
 pub(super) use producer_state::expire_producers;

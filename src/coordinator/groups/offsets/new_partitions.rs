@@ -14,8 +14,9 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, T
 use super::delete;
 use super::records::OffsetCommitValue;
 use crate::groups::consumer::partitions::TopicIdPartition;
-use crate::groups::interest::Interest;
-use crate::groups::{GroupKind, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup};
+use crate::groups::{
+    GroupKind, GroupRecord, GroupShard, GroupTurn, GroupsHard, HardGroup, Interest,
+};
 use crate::{GroupId, REDRIVE_GROUP_PREFIX};
 
 /// The topics that have new partitions, by name.

@@ -4,15 +4,12 @@
 //! Topics and members are identified by index. A homogeneous group takes O(partitions + members ·
 //! log members); a heterogeneous group takes O(subscriptions · log members + partitions) per round.
 
-mod heterogeneous;
-mod homogeneous;
-mod racks;
 mod range;
+mod uniform;
 
 use highwater_types::TopicId;
 
 use super::partitions::{Target, TopicIdPartition};
-pub(super) use racks::{Rack, Racks};
 
 /// The owner of an unassigned partition.
 const UNASSIGNED: u32 = u32::MAX;
@@ -52,6 +49,16 @@ pub(super) enum Subscriptions {
     Heterogeneous(Vec<Vec<usize>>),
 }
 
+/// The number of a rack that has a broker. `None` for any other rack, or none.
+pub(super) type Rack = Option<usize>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Racks {
+    pub(super) of_members: Vec<Rack>,
+    /// By topic and partition.
+    pub(super) of_partitions: Vec<Vec<Rack>>,
+}
+
 /// The server-side assignors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
@@ -74,16 +81,10 @@ impl Assignor {
 
 /// Returns the target assignment of each member, in the order of `spec.members`.
 pub(super) fn assign(assignor: Assignor, spec: &AssignmentSpec<'_>) -> Vec<Target> {
-    let mut owners = match (assignor, &spec.subscriptions) {
-        (Assignor::Range, _) => range::assign(spec),
-        (Assignor::Uniform, Subscriptions::Homogeneous) => homogeneous::assign(spec),
-        (Assignor::Uniform, Subscriptions::Heterogeneous(topics)) => {
-            heterogeneous::assign(spec, topics)
-        }
+    let owners = match assignor {
+        Assignor::Range => range::assign(spec),
+        Assignor::Uniform => uniform::assign(spec),
     };
-    if let (Assignor::Uniform, Some(racks)) = (assignor, &spec.racks) {
-        racks::localize(&mut owners, racks, &spec.subscriptions);
-    }
     owners.into_targets(spec)
 }
 
