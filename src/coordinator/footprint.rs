@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub struct Footprint(Arc<AtomicUsize>);
 
 impl Footprint {
-    /// The total size of all parts.
     pub fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }

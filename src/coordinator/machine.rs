@@ -20,11 +20,8 @@ pub(super) const RECORD_OVERHEAD_BYTES: usize = 20;
 /// The state machine of one shard (Kafka's `CoordinatorShard`). `self` holds the soft state and
 /// settings; the persistent state is [`Self::Hard`].
 pub trait Machine: Debug + Send + Sized + 'static {
-    /// A request to the shard.
     type Command: Debug + Send + 'static;
-    /// The response to a command.
     type Reply: Debug + Send + 'static;
-    /// A record of the shard's log.
     type Record: Debug + Send + 'static;
     /// The hard state: the result of replaying the log.
     type Hard: Debug + Default + Send + 'static;
@@ -143,7 +140,6 @@ pub struct LogProducer {
     pub in_transaction: bool,
 }
 
-/// A serialized record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
     pub key: Vec<u8>,
@@ -156,10 +152,8 @@ pub struct KeyValue {
 #[error("{0}")]
 pub struct InvalidRecord(pub String);
 
-/// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry<R> {
-    /// A non-transactional record.
     Record(R),
     /// A record of an open transaction.
     Pending {
@@ -167,18 +161,18 @@ pub enum Entry<R> {
         /// Takes effect when the transaction commits.
         record: R,
     },
-    /// A transaction marker.
-    Ended { producer: ProducerId, outcome: TransactionResult },
+    Ended {
+        producer: ProducerId,
+        outcome: TransactionResult,
+    },
 }
 
 /// An entry that has been applied and must be appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write<R> {
-    /// A non-transactional record.
     Record(R),
     /// A record of this producer's open transaction.
     Pending(ProducerIdAndEpoch, R),
-    /// A transaction marker.
     Marker(TransactionMarker),
 }
 
@@ -215,10 +209,8 @@ impl<M: Machine> Default for Effects<M> {
 pub struct TurnParts<'a, M: Machine> {
     pub now: Now,
     pub image: &'a Image,
-    /// Generates random ids.
     pub ids: &'a dyn Fn() -> Uuid,
     pub hard: &'a mut M::Hard,
-    /// Collects the turn's output.
     pub effects: &'a mut Effects<M>,
     pub timers: &'a mut Timers<M::Timer>,
 }

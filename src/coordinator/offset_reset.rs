@@ -4,14 +4,12 @@ use std::fmt;
 
 use highwater_types::{Offset, PartitionIndex};
 
-/// The target of a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The log start offset.
     Earliest,
     /// The end offset.
     Latest,
-    /// An absolute offset.
     Offset(i64),
     /// The committed offset plus a positive or negative amount.
     Shift(i64),
@@ -31,7 +29,6 @@ pub struct PartitionOffsets {
     pub committed: Option<Offset>,
 }
 
-/// The planned reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedReset {
     pub current: PartitionOffsets,
@@ -66,7 +63,6 @@ impl fmt::Display for Warning {
     }
 }
 
-/// A shift was requested for a partition without a committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{topic}-{partition} cannot be shifted: the group has no committed offset for it")]
 pub struct NothingToShift {

@@ -16,7 +16,6 @@ const PAGE_BYTES: usize = 1024;
 /// The tree and the allocator add one byte of overhead per this many bytes of entries.
 const BYTES_PER_OVERHEAD_BYTE: usize = 12;
 
-/// A compact map from strings to byte strings.
 #[derive(Debug, Default)]
 pub(crate) struct PackedMap {
     /// Keyed by the lowest hash that each page covers. The first page, if any, has key 0.
@@ -60,7 +59,6 @@ impl PackedMap {
         self.store(start, page);
     }
 
-    /// Removes an entry and returns its value.
     pub(super) fn remove(&mut self, name: &str) -> Option<Vec<u8>> {
         let (start, old) = self.page_of(name)?;
         let Entry { value, span, .. } = find(old, name)?;

@@ -11,14 +11,10 @@ use highwater_types::wire::{Encoding, StructReader, StructWriter, Wire, WireErro
 
 use crate::machine::InvalidRecord;
 
-/// The value of one record type.
 pub(super) trait RecordValue: Wire {
-    /// The newest version that can be decoded.
     const NEWEST: i16 = 0;
-    /// The first version in the flexible encoding.
     const FIRST_FLEXIBLE: i16 = 0;
 
-    /// The version in which this value is encoded.
     fn version(&self) -> i16 {
         0
     }

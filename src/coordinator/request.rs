@@ -4,7 +4,6 @@
 //! derives both from one table, together with a struct for each command that implements
 //! [`Request`]. A caller that sends such a struct gets its response, and never sees the enums.
 
-/// An enum of commands.
 pub trait Command: Send + 'static {
     /// The enum that has a variant of the same name for each command.
     type Reply: Send + 'static;
@@ -14,7 +13,6 @@ pub trait Command: Send + 'static {
 pub trait Request<C: Command>: Into<C> + 'static {
     type Response: Send + 'static;
 
-    /// Takes the response out of the reply to this request.
     fn response(reply: C::Reply) -> Self::Response;
 }
 

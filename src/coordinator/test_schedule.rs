@@ -47,7 +47,6 @@ impl<E> Schedule<E> {
         self.add_at(at_ms, event);
     }
 
-    /// Schedules an event at an absolute time.
     pub(super) fn add_at(&mut self, at_ms: u64, event: E) {
         self.next_number += 1;
         self.queue.insert((at_ms, self.next_number), event);
@@ -67,7 +66,6 @@ impl<E> Schedule<E> {
         at_ms - before_ms
     }
 
-    /// Retains only the events that `is_kept` selects.
     pub(super) fn retain(&mut self, is_kept: impl Fn(&E) -> bool) {
         self.queue.retain(|_, event| is_kept(event));
     }

@@ -17,7 +17,6 @@ pub(super) trait Log<M: Machine> {
     /// Appends a write. Panics if a real partition would reject it.
     fn append(&mut self, write: &Write<M::Record>);
 
-    /// Replays every entry.
     fn read(&self, each: impl FnMut(&Entry<M::Record>));
 
     fn producers(&self) -> Vec<LogProducer>;
@@ -29,7 +28,6 @@ pub(super) struct TestShard<M: Machine, L, E> {
     pub(super) hard: M::Hard,
     pub(super) image: Image,
     pub(super) now: Now,
-    /// Everything written so far.
     pub(super) log: L,
     /// Emitted effects that the test has not taken yet.
     pub(super) effects_emitted: Vec<E>,
@@ -41,7 +39,6 @@ pub(super) struct TestShard<M: Machine, L, E> {
 }
 
 impl<M: Machine, L: Log<M> + Default, E: From<M::Effect>> TestShard<M, L, E> {
-    /// Creates a shard with an empty log.
     pub(super) fn with_machine(machine: M, image: Image) -> Self {
         let wall = Timestamp::new(1_700_000_000_000);
         let mut shard = Self {
@@ -75,7 +72,6 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Effect>> TestShard<M, L, E> {
         self.take(token).expect("an immediate response")
     }
 
-    /// Takes the response, if it has been sent.
     pub(super) fn take(&mut self, token: Token) -> Option<M::Reply> {
         self.responses.remove(&token)
     }
@@ -104,12 +100,10 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Effect>> TestShard<M, L, E> {
         self.machine.restore_producers(&self.log.producers());
     }
 
-    /// Runs [`Machine::loaded`].
     pub(super) fn loaded(&mut self) {
         self.turn(|machine, turn| machine.loaded(turn));
     }
 
-    /// Runs `step` in a turn of its own.
     pub(super) fn turn<T>(&mut self, step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T) -> T {
         let mut effects = Effects::default();
         let next_id = &self.next_id;

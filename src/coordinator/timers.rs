@@ -11,7 +11,6 @@ use std::time::Duration;
 /// The heap is purged of stale entries when it exceeds twice the number of timers by this much.
 const STALE_MAX: usize = 64;
 
-/// A set of timers, each identified by a key.
 #[derive(Debug)]
 pub struct Timers<K> {
     deadlines: HashMap<K, Deadline>,
@@ -39,7 +38,6 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         Self { deadlines: HashMap::new(), heap: BinaryHeap::new(), next_sequence: 0 }
     }
 
-    /// Sets or reschedules a timer.
     pub fn set(&mut self, timer: K, due: Duration) {
         match self.deadlines.get_mut(&timer) {
             Some(known) if known.scheduled <= due => known.due = due,

@@ -148,7 +148,6 @@ impl From<DescribedStreamsGroup> for DescribedGroup {
     }
 }
 
-/// Fetches all committed offsets of a group.
 pub fn fetch_offsets(group: &str) -> AdminRequest<requests::FetchOffsets, Vec<TopicOffsets>> {
     let group =
         OffsetFetchRequestGroup::default().with_group_id(text(group).into()).with_topics(None);
@@ -250,7 +249,6 @@ pub fn delete_group(group: &str) -> AdminRequest<requests::DeleteGroup, ()> {
     AdminRequest { request, interpret: |result| check([result.error_code]) }
 }
 
-/// Returns the first error among `codes`.
 fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
     match codes.into_iter().find(|code| *code != 0) {
         Some(code) => Err(ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError)),

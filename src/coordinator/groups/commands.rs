@@ -15,7 +15,6 @@ use crate::{GroupId, TransactionalId};
 /// subscriptions vary slightly between requests.
 pub(crate) const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
-/// A client request with its context.
 #[derive(Clone, Debug)]
 pub struct Call<R> {
     /// The API version of the request, on which some rules depend.
@@ -34,7 +33,6 @@ impl<R> Call<R> {
     }
 }
 
-/// The client that sent a request.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// `client.id`.
@@ -54,7 +52,6 @@ pub struct VerifyTransaction {
     pub version: TransactionVersion,
 }
 
-/// Why a transaction marker is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MarkerError {
     /// INVALID_PRODUCER_EPOCH.
@@ -96,7 +93,6 @@ pub(crate) fn check_response_size<M: Machine>(
     Err(ErrorCode::PolicyViolation)
 }
 
-/// Copies a string into a protocol message.
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -105,7 +101,6 @@ pub(crate) fn wire_id(id: TopicId) -> uuid::Uuid {
     uuid::Uuid::from_bytes(id.to_bytes())
 }
 
-/// The error code of a response.
 pub(crate) fn code_of(outcome: Result<(), ErrorCode>) -> i16 {
     outcome.err().map_or(0, ErrorCode::number)
 }

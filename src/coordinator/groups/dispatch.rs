@@ -214,7 +214,6 @@ impl GroupShard {
     }
 }
 
-/// Applies a record that is not part of a transaction.
 fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
     match record {
         GroupRecord::OffsetCommit { group, topic, partition, value } => {

@@ -104,7 +104,6 @@ impl GroupKind {
     }
 }
 
-/// A summary of a group, borrowed from its shard.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupSummary<'a> {
     pub id: &'a str,
@@ -226,7 +225,6 @@ impl<'a> GroupSummary<'a> {
         Self { id, group_type: kind.group_type(), state: "Empty", protocol_type, members: 0 }
     }
 
-    /// Converts the summary into an entry of a ListGroups response.
     pub fn to_listed_group(self) -> ListedGroup {
         let protocol_type = match self.protocol_type {
             "consumer" => StrBytes::from_static_str("consumer"),

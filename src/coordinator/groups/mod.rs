@@ -104,7 +104,6 @@ pub type GroupTurn<'a> = Turn<'a, GroupShard>;
 #[derive(Debug)]
 pub struct GroupShard {
     pub settings: Arc<GroupSettings>,
-    /// Counts rebalances and offset commits, deletions and expirations.
     pub metrics: Arc<Metrics>,
     /// The live state of classic groups, including rebalances in progress. There is an entry for
     /// each [`HardGroup::Classic`] and for each group that has not completed its first rebalance.
@@ -114,7 +113,6 @@ pub struct GroupShard {
     pub consumer_topics: SeenTopics,
     pub expiry: Expiry,
     new_partitions: NewPartitionProgress,
-    /// Deletions that span several turns.
     pub deletions: Deletions,
     /// The estimated memory used by `classic`.
     pub footprint: Footprint,
@@ -188,7 +186,6 @@ pub struct GroupsHard {
     last_used: Option<GroupId>,
 }
 
-/// The persisted state of a group.
 #[derive(Debug)]
 pub enum HardGroup {
     /// A classic group as of its last completed rebalance.
@@ -218,9 +215,7 @@ commands! {
         },
         /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
         EndTransaction(TransactionMarker) -> Result<(), MarkerError>,
-        /// OffsetFetch for one group of the request.
         FetchOffsets {
-            /// The API version of the request.
             version: i16,
             group: OffsetFetchRequestGroup,
             /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
@@ -238,15 +233,11 @@ commands! {
         Mirror(MirrorCommand) -> Result<(), ErrorCode>,
         /// DeleteGroups for one group of any kind.
         DeleteGroup(GroupId) -> DeletableGroupResult,
-        /// DescribeGroups for one group.
         DescribeClassic {
-            /// The API version of the request.
             version: i16,
             group: GroupId,
         } -> DescribedGroup,
-        /// ConsumerGroupDescribe for one group.
         DescribeConsumer(GroupId) -> DescribedConsumerGroup,
-        /// ListGroups for the groups of this shard.
         List {
             /// Lower-case state names; empty matches all states.
             states: Vec<String>,

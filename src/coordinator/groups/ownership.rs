@@ -17,7 +17,6 @@ use super::{
 };
 use crate::GroupId;
 
-/// The kind of group to which an id belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owner {
     /// These turn into each other; see `migration`. It may also be a group that has only offsets.

@@ -29,7 +29,6 @@ const FETCH_VERSION: i16 = 9;
 /// The Java consumer's `max.poll.interval.ms`.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 
-/// The partitions of a member.
 pub type Assignment = BTreeSet<(TopicId, PartitionIndex)>;
 
 #[derive(Clone, Debug)]
@@ -66,7 +65,6 @@ pub struct KnownPartition<'a> {
     pub index: PartitionIndex,
 }
 
-/// The result of an offset fetch for one partition.
 #[derive(Debug)]
 pub enum FetchedOffset {
     Absent,
@@ -79,7 +77,6 @@ pub enum FetchedOffset {
     Unstable,
 }
 
-/// An error response of the coordinator.
 #[derive(Debug)]
 pub struct Refusal {
     pub code: ErrorCode,

@@ -102,7 +102,6 @@ impl GroupSettings {
             .unwrap_or(self.producer_id_expiration_ms)
     }
 
-    /// True if a classic member may have this session timeout.
     pub(super) fn allows_session_timeout(&self, timeout_ms: i32) -> bool {
         (self.group_min_session_timeout_ms..=self.group_max_session_timeout_ms)
             .contains(&timeout_ms)
@@ -127,12 +126,10 @@ fn migration(layers: Layers<'_>) -> Migration {
 }
 
 impl Migration {
-    /// True if a classic group may be upgraded to a consumer group.
     pub fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
-    /// True if a consumer group may be downgraded to a classic group.
     pub fn downgrades(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }

@@ -18,7 +18,6 @@ use super::{GroupEffect, GroupRecord, GroupSettings, GroupShard};
 use crate::machine::{Entry, KeyValue, LogProducer, Machine, TransactionResult, Write};
 use crate::test_shard::{Log, TestShard};
 
-/// A group coordinator shard under test.
 pub(super) type TestGroups = TestShard<GroupShard, TestLog, GroupEffect>;
 
 /// The defaults of Kafka 4.4.
@@ -113,7 +112,6 @@ impl TestGroups {
         groups
     }
 
-    /// The shard's estimated memory use.
     pub(super) fn state_bytes(&self) -> usize {
         self.machine.state_bytes(&self.hard)
     }
@@ -179,7 +177,6 @@ impl TestLog {
         self.entries.iter().filter_map(record_of).cloned().collect()
     }
 
-    /// Appends a non-transactional record.
     pub(crate) fn push(&mut self, record: KeyValue) {
         self.entries.push(Write::Record(record));
     }

@@ -8,7 +8,6 @@ use regex_syntax::hir::{Class as HirClass, ClassUnicode, ClassUnicodeRange, HirK
 /// Inclusive ranges of code points, sorted and disjoint.
 pub(super) type Ranges = &'static [(u32, u32)];
 
-/// A set of characters.
 #[derive(Debug, Default)]
 pub(super) struct Class {
     pub(super) parts: Vec<Part>,

@@ -72,7 +72,6 @@ struct State {
     accepts: Option<bool>,
 }
 
-/// Matches names against one pattern.
 pub struct Matcher<'a> {
     program: &'a Program,
     budget: WorkBudget,
@@ -106,7 +105,6 @@ impl<'a> Matcher<'a> {
         self.budget
     }
 
-    /// True if the whole of `name` matches.
     pub fn is_match(&mut self, name: &str) -> Result<bool, WorkBudgetExceeded> {
         let mut state = 0;
         for character in name.chars() {

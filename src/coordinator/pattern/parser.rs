@@ -12,7 +12,6 @@ const PATTERN_BYTES_MAX: usize = i16::MAX as usize;
 /// The largest count in `{n,m}`.
 const REPETITIONS_MAX: usize = 1_000;
 
-/// Why a pattern is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SyntaxError {
     #[error("it is longer than {PATTERN_BYTES_MAX} bytes")]

@@ -9,7 +9,6 @@ use highwater_types::{
 
 use crate::machine::{DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, TransactionResult};
 
-/// A boxed future returned by a [`ShardLog`].
 pub type LogFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One partition of an internal topic.
@@ -77,12 +76,10 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     }
 }
 
-/// The contents of one record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogBatch {
     /// Records, which are transactional if a producer is given.
     Records(Option<ProducerIdAndEpoch>, Vec<KeyValue>),
-    /// A transaction marker.
     Marker(TransactionMarker),
 }
 
@@ -93,13 +90,11 @@ pub struct ShardLogError(pub String);
 
 /// An append that either completed inline or must wait for the disk.
 pub enum Append {
-    /// Completed without blocking.
     Done(Result<Written, ShardLogError>),
     /// Runs on the blocking pool when the future is polled.
     Blocking(LogFuture<Result<Written, ShardLogError>>),
 }
 
-/// The result of a successful append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The log end offset after the append.
@@ -116,14 +111,12 @@ pub enum Replayed<'a> {
     Loss,
 }
 
-/// A replayed entry with its offset.
 #[derive(Clone, Copy, Debug)]
 pub struct LoggedEntry<'a> {
     pub offset: Offset,
     pub entry: Logged<'a>,
 }
 
-/// An entry as stored in the log.
 #[derive(Clone, Copy, Debug)]
 pub enum Logged<'a> {
     /// A record with a key.
@@ -134,6 +127,8 @@ pub enum Logged<'a> {
         /// The producer id, if the record is transactional.
         transaction: Option<ProducerId>,
     },
-    /// A transaction marker.
-    Marker { producer: ProducerId, outcome: TransactionResult },
+    Marker {
+        producer: ProducerId,
+        outcome: TransactionResult,
+    },
 }

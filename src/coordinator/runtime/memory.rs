@@ -47,7 +47,6 @@ pub struct StateMemory {
 }
 
 impl StateMemory {
-    /// Creates the accounting with no memory in use.
     pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
         let pool = budget.pool(Pool::Coordinators);
         Arc::new(Self {
@@ -62,7 +61,6 @@ impl StateMemory {
         })
     }
 
-    /// The memory used by all shards.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -124,7 +122,6 @@ impl StateMemory {
         self.budget.limit_bytes() / RECORD_DIVISOR
     }
 
-    /// The most memory that the response about one group may use.
     pub(super) fn response_bytes_max(&self) -> usize {
         self.budget.limit_bytes() / 2
     }

@@ -95,7 +95,6 @@ impl From<PartitionIndex> for ShardRef {
     }
 }
 
-/// The dependencies of a [`Coordinator`].
 pub struct Host<M: Machine> {
     pub env: Env,
     pub metrics: Arc<Metrics>,
@@ -103,9 +102,7 @@ pub struct Host<M: Machine> {
     pub coordinates: CoordinatorOf,
     /// The memory accounting shared by all coordinators of the broker.
     pub memory: Arc<StateMemory>,
-    /// Returns the current metadata image.
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
-    /// Creates the state machine of a shard.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
     /// Returns the log of a shard, in the current leader epoch.
     pub log: Box<dyn Fn(PartitionIndex) -> Arc<dyn ShardLog> + Send + Sync>,
@@ -113,7 +110,6 @@ pub struct Host<M: Machine> {
     pub effects: Box<dyn Fn(ShardRef, M::Effect) + Send + Sync>,
 }
 
-/// The state shared by all shards.
 struct Shared<M: Machine> {
     parts: Host<M>,
     scheduler: Arc<Scheduler>,
@@ -126,10 +122,8 @@ pub enum CallError {
     /// The shard's log cannot be read or written.
     #[error("the coordinator's log is unavailable")]
     NotAvailable,
-    /// The shard's mailbox is full.
     #[error("the coordinator's request queue is full")]
     Overloaded,
-    /// The command would grow the state, and the coordinator memory pool is full.
     #[error("coordinator memory is full; raise highwater.memory.bytes")]
     NoMemory,
     /// The broker is shutting down or is not the coordinator, or the shard was unloaded while the
@@ -258,7 +252,6 @@ impl<M: Machine> Coordinator<M> {
         self.latest(shard).is_some()
     }
 
-    /// Notifies the loaded shards of a metadata change.
     pub fn image_changed(&self) {
         self.open_shards().iter().for_each(Shard::image_changed);
     }
@@ -323,7 +316,6 @@ impl<M: Machine> std::fmt::Debug for Coordinator<M> {
     }
 }
 
-/// The state that an inspection can read.
 pub struct ShardView<'a, M: Machine> {
     pub machine: &'a M,
     pub hard: &'a M::Hard,

@@ -31,7 +31,6 @@ const RELOAD_DELAY_AFTER_APPEND_FAILURE: Duration = Duration::from_secs(2);
 /// The same delay after a failed load or a panic of the runner.
 const RELOAD_DELAY_AFTER_LOAD_FAILURE: Duration = Duration::from_secs(30);
 
-/// A response with the channel to its caller.
 type PendingResponse<M> = (oneshot::Sender<CallResult<M>>, <M as Machine>::Reply);
 
 impl<M: Machine> Shard<M> {

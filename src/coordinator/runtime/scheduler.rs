@@ -24,7 +24,6 @@ impl Scheduler {
         Self { clock, heap: Mutex::default(), earlier: Notify::new() }
     }
 
-    /// Schedules a wakeup of `shard` at `due`.
     pub(super) fn schedule(&self, due: Duration, shard: PartitionIndex) {
         let mut heap = self.heap.lock();
         let first = heap.peek().is_none_or(|Reverse((earliest, _))| due < *earliest);

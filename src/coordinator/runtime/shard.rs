@@ -41,11 +41,9 @@ pub(super) struct Shard<M: Machine> {
 pub(super) struct LoadState<M: Machine> {
     /// `None` while the shard is not loaded.
     pub(super) state: Option<Box<State<M>>>,
-    /// The time of the last load attempt, if it failed.
     pub(super) failed_at: Option<Duration>,
 }
 
-/// The work queued for the runner.
 pub(super) struct Mailbox<M: Machine> {
     commands: VecDeque<Queued<M>>,
     inspections: Vec<Inspection<M>>,
@@ -61,15 +59,12 @@ pub(super) struct Mailbox<M: Machine> {
 pub(super) struct PendingEvents {
     /// Timers may have expired.
     pub(super) timers: bool,
-    /// The metadata has changed.
     pub(super) image: bool,
-    /// A load was requested.
     pub(super) load: bool,
     /// Memory is nearly exhausted.
     pub(super) evict: bool,
 }
 
-/// A command and the channel for its response.
 pub(super) struct Queued<M: Machine> {
     pub(super) command: M::Command,
     pub(super) sender: oneshot::Sender<CallResult<M>>,
@@ -220,7 +215,6 @@ impl<M: Machine> Shard<M> {
         self.has_departed.load(Ordering::Acquire)
     }
 
-    /// Handles a scheduled wakeup.
     pub(super) fn on_wakeup(self: &Arc<Self>) {
         self.signal(|mailbox| {
             mailbox.next_wakeup = None;
@@ -228,7 +222,6 @@ impl<M: Machine> Shard<M> {
         });
     }
 
-    /// Signals a metadata change.
     pub(super) fn image_changed(self: &Arc<Self>) {
         self.signal(|mailbox| mailbox.events.image = true);
     }

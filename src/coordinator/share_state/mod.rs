@@ -28,7 +28,6 @@ const PRUNE_RECORDS_MIN: u64 = 20_000;
 /// Keeps the snapshots that pruning writes to a small fraction of the log.
 const PRUNE_RECORDS_PER_KEY: u64 = 8;
 
-/// One shard of the share coordinator.
 #[derive(Debug)]
 pub struct ShareStates {
     /// `share.coordinator.snapshot.update.records.per.snapshot`.
@@ -37,21 +36,32 @@ pub struct ShareStates {
     records_at_prune: u64,
 }
 
-/// A request to the share coordinator.
 #[derive(Debug)]
 pub enum ShareStateCommand {
     /// Replaces the state by one without batches.
-    Initialize { key: SharePartitionKey, state_epoch: i32, start_offset: Option<Offset> },
+    Initialize {
+        key: SharePartitionKey,
+        state_epoch: i32,
+        start_offset: Option<Offset>,
+    },
     /// Returns the state, and fences leaders with a lower epoch. A read without an epoch changes
     /// nothing, and returns that of the last change, if it is known.
-    Read { key: SharePartitionKey, leader_epoch: LeaderEpoch },
+    Read {
+        key: SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+    },
     /// Merges a change into the state.
-    Write { key: SharePartitionKey, update: ShareState },
+    Write {
+        key: SharePartitionKey,
+        update: ShareState,
+    },
     /// Replaces the state. Unlike an initialization, it is fenced as a write is.
-    Replace { key: SharePartitionKey, state: ShareState },
+    Replace {
+        key: SharePartitionKey,
+        state: ShareState,
+    },
     /// Returns the state without its batches, if there is one.
     Summary(SharePartitionKey),
-    /// Removes the state, if there is one.
     Delete(SharePartitionKey),
     /// Writes a snapshot of every share-partition, which makes all earlier records redundant.
     SnapshotAll,
@@ -69,7 +79,6 @@ pub enum Rejection {
 /// Work that a shard delegates to the broker.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ShareStateEffect {
-    /// Delete the redundant records of the shard's log.
     PruneLog,
     /// These share-partitions have unwritten dead letters or delayed records.
     ResumeDeadLetters(Vec<SharePartitionKey>),
@@ -275,7 +284,6 @@ fn write_with_epoch(
     }
 }
 
-/// An update that changes only the leader epoch.
 fn epoch_update(stored: &Snapshot, leader_epoch: LeaderEpoch) -> Update {
     Update {
         snapshot_epoch: stored.snapshot_epoch,

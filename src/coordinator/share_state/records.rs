@@ -14,14 +14,12 @@ use crate::record_codec::{DecodeError, RecordValue, decode_value, encode_value, 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 
-/// One record of `__share_group_state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareRecord {
     /// Replaces the state.
     Snapshot(SharePartitionKey, Snapshot),
     /// Is merged into the state.
     Update(SharePartitionKey, Update),
-    /// Removes the state.
     Tombstone(SharePartitionKey),
 }
 

@@ -81,7 +81,6 @@ wire_structs! {
 }
 
 impl StateBatch {
-    /// Returns a batch without an annotation.
     pub fn new(offsets: Range<Offset>, state: DeliveryState, delivery_count: i16) -> Self {
         let last = offsets.end.plus(-1);
         Self { first: offsets.start, last, state, delivery_count, annotation: None }
@@ -156,7 +155,6 @@ impl ShareState {
         self.batches.last().map(|batch| batch.last.plus(1)).max(self.start_offset)
     }
 
-    /// Returns a copy without the batches.
     pub(super) fn summary(&self) -> Self {
         Self { batches: Vec::new(), ..*self }
     }

@@ -35,16 +35,13 @@ commands! {
             /// Some or all of the effect's partitions.
             partitions: Vec<TopicPartition>,
         },
-        /// DescribeTransactions for one transactional id.
         Describe(TransactionalId) -> Result<TransactionDescription, TransactionError>,
-        /// ListTransactions for this shard.
         List(ListFilter) -> Vec<TransactionListing>,
         /// Lists every ongoing or prepared transaction of this shard, for metrics.
         Overview -> Vec<TransactionOverview>,
     }
 }
 
-/// An InitProducerId request of a transactional producer.
 #[derive(Clone, Debug)]
 pub struct InitProducer {
     /// The transactional id, which must not be empty.
@@ -58,17 +55,14 @@ pub struct InitProducer {
     pub two_phase: TwoPhase,
 }
 
-/// A request to add or verify partitions of a transaction.
 #[derive(Clone, Debug)]
 pub struct Partitions {
     pub id: TransactionalId,
     pub producer: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,
-    /// The transaction version that the request uses.
     pub version: TransactionVersion,
 }
 
-/// An EndTxn request.
 #[derive(Clone, Debug)]
 pub struct End {
     pub id: TransactionalId,
@@ -78,7 +72,6 @@ pub struct End {
     pub version: TransactionVersion,
 }
 
-/// The filters of ListTransactions.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
     /// Empty matches all states.
@@ -91,7 +84,6 @@ pub struct ListFilter {
     pub pattern: Option<Pattern>,
 }
 
-/// An entry of a DescribeTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionDescription {
     pub state: TransactionState,
@@ -102,7 +94,6 @@ pub struct TransactionDescription {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionListing {
     pub id: TransactionalId,
@@ -116,7 +107,6 @@ pub struct TransactionOverview {
     pub id: TransactionalId,
     /// `Ongoing`, `PrepareCommit` or `PrepareAbort`.
     pub state: TransactionState,
-    /// When the transaction started.
     pub start: Timestamp,
     pub epoch: ProducerEpoch,
 }
@@ -129,14 +119,12 @@ pub enum TransactionEffect {
     WriteMarkers(WriteMarkers),
 }
 
-/// A request to write the markers of a prepared transaction.
 #[derive(Clone, Debug)]
 pub struct WriteMarkers {
     pub id: TransactionalId,
     /// The id of this effect, which the result must echo. A reloaded shard emits new effects for
     /// its prepared transactions and ignores the results of older ones.
     pub effect_id: Uuid,
-    /// The producer id and epoch to write into the markers.
     pub producer: ProducerIdAndEpoch,
     pub outcome: TransactionResult,
     pub version: TransactionVersion,

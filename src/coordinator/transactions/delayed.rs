@@ -21,7 +21,6 @@ const DELAYED_MAX: usize = 8;
 /// timeout.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// A command and the token for its response.
 #[derive(Debug)]
 pub(super) struct PendingCommand {
     pub(super) command: TransactionCommand,
@@ -30,7 +29,6 @@ pub(super) struct PendingCommand {
     pub(super) deadline: Option<Duration>,
 }
 
-/// Delays a command until the transaction has completed.
 pub(super) fn delay(
     shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
@@ -63,7 +61,6 @@ pub(super) fn retry_delayed(
     }
 }
 
-/// Rejects the delayed commands whose deadline has passed.
 pub(super) fn reject_expired(
     shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,

@@ -85,7 +85,6 @@ fn is_older(metadata: &Transaction, least: Duration, now: Timestamp) -> bool {
     i64::try_from(least.as_millis()).is_ok_and(|least| age_ms > least)
 }
 
-/// Lists the ongoing and prepared transactions.
 pub(super) fn overview(hard: &TransactionsHard) -> Vec<TransactionOverview> {
     let active = hard.active().filter(|(_, metadata)| {
         metadata.state == TransactionState::Ongoing || metadata.state.is_ending()

@@ -15,10 +15,8 @@ use super::{
 };
 use crate::TransactionalId;
 
-/// How a valid EndTxn request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EndAction {
-    /// The transaction is prepared now.
     Prepare,
     /// The request is a retry, and the transaction has already completed with this outcome.
     AlreadyComplete,

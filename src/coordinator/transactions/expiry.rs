@@ -41,7 +41,6 @@ const EVICTION_IDLE_MIN_MS: i64 = 30_000;
 /// The backoff after an eviction that found too few sufficiently idle ids.
 const EVICTION_BACKOFF: Duration = Duration::from_millis(500);
 
-/// The progress of expiry and eviction.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryRound {
     cursor: ScanCursor,
@@ -49,7 +48,6 @@ pub(super) struct ExpiryRound {
     no_eviction_before: Duration,
 }
 
-/// Aborts a transaction whose timeout has expired.
 pub(super) fn timed_out(
     shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,

@@ -20,7 +20,6 @@ const ID_BYTES: usize = size_of::<TransactionalId>() * 2 + size_of::<Transaction
 /// topic name.
 const PARTITION_BYTES: usize = size_of::<TopicPartition>() * 2 + 48;
 
-/// The hard state of a shard of the transaction coordinator.
 #[derive(Debug, Default)]
 pub struct TransactionsHard {
     /// Ids whose transaction is ongoing or prepared.
@@ -33,7 +32,6 @@ pub struct TransactionsHard {
 }
 
 impl TransactionsHard {
-    /// A copy of the metadata of a transactional id.
     pub(super) fn lookup(&self, id: &str) -> Option<Transaction> {
         self.active.get(id).cloned().or_else(|| self.idle.get(id).map(unpack))
     }
@@ -66,7 +64,6 @@ impl TransactionsHard {
         entries.map(|(id, packed)| (Timestamp::new(Unpacker::new(packed).int()), id)).collect()
     }
 
-    /// The estimated memory used.
     pub(super) fn bytes(&self) -> usize {
         self.active_bytes + self.doubtful_bytes + self.idle.footprint_bytes()
     }

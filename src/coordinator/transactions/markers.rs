@@ -25,7 +25,6 @@ pub(super) struct MarkerProgress {
     pub(super) missing: Vec<TopicPartition>,
 }
 
-/// Writes the prepare record and requests the markers.
 pub(super) fn prepare(
     shard: &mut TransactionShard,
     turn: &mut TransactionTurn<'_>,
@@ -80,7 +79,6 @@ pub(super) fn check_back_wait_ms(turn: &TransactionTurn<'_>, transaction: &Trans
     }
 }
 
-/// Starts the timeout of an ongoing transaction.
 pub(super) fn start_timeout(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     start_timeout_after(turn, id, i64::MIN);
 }

@@ -21,7 +21,6 @@ const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 /// The producer and the latest transaction of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// The current producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// The producer id before the last transition, which is almost always the same.
     pub previous_id: ProducerId,
@@ -37,11 +36,9 @@ pub struct Transaction {
     pub state: TransactionState,
     /// The sorted partitions of the transaction, each of which gets a marker.
     pub partitions: Arc<[TopicPartition]>,
-    /// The time of the last transition.
     pub last_update: Timestamp,
     /// When the latest transaction started; [`Timestamp::NONE`] before the first one.
     pub start: Timestamp,
-    /// The transaction version of the latest transaction.
     pub version: TransactionVersion,
 }
 
@@ -106,7 +103,6 @@ impl Transaction {
             .then(|| Timestamp::new(self.start.get().saturating_add(self.timeout_ms.into())))
     }
 
-    /// True if the partition is part of the transaction.
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {
         self.partitions.binary_search(partition).is_ok()
     }
@@ -116,7 +112,6 @@ impl Transaction {
         Self { producer: bumped(self.producer), last_epoch, ..self.to_empty(now) }
     }
 
-    /// Reinitializes the producer with a new producer id.
     pub(super) fn with_producer_id(
         &self,
         id: ProducerId,
@@ -336,7 +331,6 @@ impl TransactionState {
         matches!(self, Empty | CompleteCommit | CompleteAbort)
     }
 
-    /// True if the transition from `before` to this state is valid.
     pub(super) fn is_valid_transition_from(self, before: Self) -> bool {
         match self {
             Empty | Dead => before.is_idle(),

@@ -82,7 +82,6 @@ pub struct TransactionShard {
     /// Commands that wait for a prepared transaction to complete, in arrival order and therefore in
     /// deadline order.
     delayed: HashMap<TransactionalId, VecDeque<PendingCommand>>,
-    /// The progress of transactional id expiration.
     expiry: ExpiryRound,
     /// The ids of the topics that open transactions wrote to.
     topic_ids: TopicIds,
@@ -163,9 +162,7 @@ impl TransactionShard {
 /// Why a command cannot be executed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rejection {
-    /// The command fails with this error.
     Final(TransactionError),
-    /// The command must be retried when the prepared transaction has completed.
     RetryAfterCompletion,
 }
 
@@ -295,7 +292,6 @@ impl Machine for TransactionShard {
     }
 }
 
-/// Broker-level settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionSettings {
     pub transaction_max_timeout_ms: i32,
@@ -304,7 +300,6 @@ pub struct TransactionSettings {
 }
 
 impl TransactionSettings {
-    /// Reads the settings at startup.
     pub fn of(layers: Layers<'_>) -> Self {
         Self {
             transaction_max_timeout_ms: layers.int("transaction.max.timeout.ms"),

@@ -29,7 +29,6 @@ pub struct OutcomeQuery {
 /// What the coordinator's log says about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordedOutcome {
-    /// The transaction is complete.
     Ended(TransactionResult),
     /// The producer's transaction is ongoing, or its markers are being written.
     Pending,

@@ -31,7 +31,6 @@ pub struct TransactionRecord {
     pub value: Option<(Transaction, ValueFormat)>,
 }
 
-/// A version of the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueFormat {
     V0,

@@ -26,7 +26,6 @@ impl SequentialIds {
         Arc::new(Self { next: AtomicI64::new(1000), left: AtomicI64::new(i64::MAX) })
     }
 
-    /// Limits the remaining ids to `count`.
     pub(super) fn limit_to(&self, count: i64) {
         self.left.store(count, Ordering::Relaxed);
     }
@@ -44,7 +43,6 @@ impl ProducerIdSource for SequentialIds {
 
 type Shard = TestShard<TransactionShard, Vec<KeyValue>, WriteMarkers>;
 
-/// A transaction coordinator shard under test, with its dependencies.
 pub(super) struct TestCoordinator {
     shard: Shard,
     pub(super) ids: Arc<SequentialIds>,

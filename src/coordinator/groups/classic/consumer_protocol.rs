@@ -23,15 +23,12 @@ use crate::groups::consumer::records::ClassicMemberMetadata;
 
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 
-/// The newest supported version.
 const NEWEST: i16 = 3;
 
-/// The bytes are not valid in the consumer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed consumer protocol metadata")]
 pub(crate) struct Malformed;
 
-/// A topic name and partitions of that topic.
 pub(crate) type NamedPartitions = (String, Vec<i32>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

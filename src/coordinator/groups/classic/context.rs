@@ -13,7 +13,6 @@ use super::{records, responses};
 use crate::groups::{ClassicTimer, GroupRecord, GroupSettings, GroupShard, GroupTimer, GroupTurn};
 use crate::{GroupId, MemberId};
 
-/// A classic group together with the current turn, the settings and the metrics.
 pub(super) struct GroupContext<'s, 't> {
     pub(super) group: &'s mut ClassicGroup,
     pub(super) turn: &'s mut GroupTurn<'t>,
@@ -22,7 +21,6 @@ pub(super) struct GroupContext<'s, 't> {
 }
 
 impl GroupContext<'_, '_> {
-    /// Writes the record of the group's current state.
     pub(super) fn write_record(&mut self) {
         self.turn.write(records::record(self.group));
     }
@@ -44,7 +42,6 @@ impl GroupContext<'_, '_> {
         self.group.transition_to(state, self.turn.now.wall);
     }
 
-    /// Restarts the member's session timeout.
     pub(super) fn renew_session(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
         let delay_ms = member.session_timeout_ms;
@@ -65,7 +62,6 @@ impl GroupContext<'_, '_> {
         self.respond_with_error(id, awaiting, error);
     }
 
-    /// Fails all awaited JoinGroup and SyncGroup requests.
     pub(super) fn fail_all_awaited(&mut self, error: ErrorCode) {
         for (id, awaiting) in self.group.take_awaiting(Awaiting::is_any) {
             self.respond_with_error(&id, awaiting, error);

@@ -18,7 +18,6 @@ use super::member::{Awaiting, Member, PendingMembers, Protocols};
 use crate::footprint::FootprintPart;
 use crate::{Footprint, GroupId, InstanceId, MemberId, java};
 
-/// The soft state of a classic group.
 #[derive(Debug)]
 pub struct ClassicGroup {
     pub(crate) id: GroupId,
@@ -51,7 +50,6 @@ pub struct ClassicGroup {
 /// Kafka's `ClassicGroupState`, without `Dead`: a dead group is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// The group has no members.
     Empty,
     /// The group is waiting for its members to rejoin.
     PreparingRebalance,
@@ -71,7 +69,6 @@ pub(crate) struct InitialDelay {
 }
 
 impl State {
-    /// The state name used by ListGroups and DescribeGroups.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -131,7 +128,6 @@ impl ClassicGroup {
         self.leader.as_ref().is_some_and(|leader| leader.as_str() == id)
     }
 
-    /// True if the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
@@ -168,7 +164,6 @@ impl ClassicGroup {
         self.footprint.bytes()
     }
 
-    /// The largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
@@ -247,7 +242,6 @@ impl ClassicGroup {
         member
     }
 
-    /// Moves a static member to a new member id.
     pub(crate) fn replace_member_id(&mut self, old: &MemberId, new: &MemberId) {
         let Some(member) = self.members.remove(old) else { return };
         if let Some(instance) = &member.instance {
@@ -326,7 +320,6 @@ impl ClassicGroup {
         self.leader.as_ref()
     }
 
-    /// Starts the next generation and selects its protocol.
     pub(crate) fn next_generation(&mut self, now: Timestamp) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.select_protocol();

@@ -86,7 +86,6 @@ pub(crate) fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
 }
 
 impl GroupContext<'_, '_> {
-    /// Handles JoinGroup for an existing group.
     pub(super) fn join(&mut self, join: JoinRequest) {
         if !self.accepts_member(&join.member_id) {
             // This also evicts an existing member if the group exceeds `group.max.size`.
@@ -161,7 +160,6 @@ impl GroupContext<'_, '_> {
         }
     }
 
-    /// Adds a new member and starts a rebalance.
     fn add_member(&mut self, join: JoinRequest, id: MemberId) {
         if let Some(wait) = &mut self.group.initial_delay {
             wait.has_new_member = true;

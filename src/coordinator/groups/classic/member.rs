@@ -1,8 +1,8 @@
 //! The members of a classic group with their supported protocols, and the pending members: those
 //! that received a member id (KIP-394) and have not joined with it yet.
 //!
-//! Each one expires after its session timeout. Kafka does not limit their number; here the oldest
-//! is evicted at [`PENDING_MAX`]. Its client gets `UNKNOWN_MEMBER_ID` and requests a new id.
+//! A pending member expires after its session timeout. Kafka does not limit their number; here the
+//! oldest is evicted at [`PENDING_MAX`]. Its client gets `UNKNOWN_MEMBER_ID` and asks for a new id.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

@@ -128,7 +128,6 @@ pub(super) fn leave(
     }
 }
 
-/// Handles an expired timer of a classic group.
 pub(super) fn expired(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,

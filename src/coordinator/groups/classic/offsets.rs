@@ -19,7 +19,6 @@ pub(crate) enum OffsetExpiry {
     Committed,
     /// At the time when the group became empty.
     Since(Timestamp),
-    /// The offsets do not expire.
     Never,
 }
 
@@ -100,7 +99,6 @@ pub(crate) fn check_delete_offsets(shard: &GroupShard, group: &GroupId) -> Resul
     }
 }
 
-/// When the retention period of the group's offsets starts.
 pub(crate) fn offset_expiry(shard: &GroupShard, group: &GroupId) -> OffsetExpiry {
     let Some(group) = shard.classic.get(group) else { return OffsetExpiry::Committed };
     match group.state {

@@ -159,7 +159,6 @@ impl GroupContext<'_, '_> {
         }
     }
 
-    /// Handles SyncGroup for an existing group.
     pub(super) fn sync(&mut self, request: &SyncGroupRequest, token: Token) {
         let id = match self.validate_sync(request) {
             Ok(id) => id,

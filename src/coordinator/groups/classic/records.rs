@@ -62,7 +62,6 @@ impl RecordValue for ClassicGroupValue {
     }
 }
 
-/// Builds the record of the group's current state.
 pub(super) fn record(group: &ClassicGroup) -> GroupRecord {
     let value = ClassicGroupValue {
         protocol_type: group.protocol_type.as_deref().unwrap_or("").to_owned(),
@@ -88,7 +87,6 @@ fn member_value(group: &ClassicGroup, id: &MemberId, member: &Member) -> Classic
     }
 }
 
-/// Applies a record of type 2 to the hard state.
 pub(crate) fn apply(hard: &mut GroupsHard, group: &GroupId, value: Option<&ClassicGroupValue>) {
     match value {
         Some(value) => hard.put(group, HardGroup::Classic(value.clone())),

@@ -43,7 +43,6 @@ impl GenerationResponses {
             .with_member_id(text(id.as_str()))
     }
 
-    /// The SyncGroup response that carries a member's assignment.
     pub(super) fn sync_response(&self, assignment: Bytes) -> GroupReply {
         let response = SyncGroupResponse::default()
             .with_protocol_type(self.protocol_type.clone())

@@ -24,7 +24,6 @@ pub(crate) fn leaving_members(call: &Call<LeaveGroupRequest>) -> Vec<MemberIdent
     vec![MemberIdentity::default().with_member_id(call.request.member_id.clone())]
 }
 
-/// Builds the response with the result of `outcome` for each of `members`.
 pub(crate) fn leave_response(
     version: i16,
     members: &[MemberIdentity],
@@ -99,7 +98,6 @@ impl GroupContext<'_, '_> {
         }
     }
 
-    /// Removes a member whose session timeout has expired.
     pub(super) fn session_expired(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
         if member.is_exempt_from_heartbeat() {

@@ -81,7 +81,6 @@ pub(super) fn admit(
     Ok(admitted)
 }
 
-/// The member that a leave request refers to.
 pub(super) fn leaving_member<'a>(
     group: &'a ConsumerGroup,
     caller: &Caller<'_>,
@@ -263,33 +262,27 @@ fn require(holds: bool, otherwise: &'static str) -> Result<(), HeartbeatError> {
 pub(crate) enum HeartbeatError {
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// The requested server-side assignor is not configured.
     #[error("ServerAssignor {assignor} is not supported. Supported assignors: {known}.")]
     UnsupportedAssignor {
         assignor: String,
         /// The value of `group.consumer.assignors`.
         known: String,
     },
-    /// The regular expression is invalid or exceeds the limits.
     #[error("the subscribed regular expression is not valid: {0}")]
     InvalidPattern(String),
     /// The group does not exist and the request is not a join.
     #[error("group {0} not found")]
     UnknownGroup(GroupId),
-    /// The group is a classic group that cannot be upgraded.
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
     UpgradeRejected { group: GroupId, reason: &'static str },
-    /// The group has reached `group.consumer.max.size`.
     #[error("The consumer group has reached its maximum capacity of {0} members.")]
     GroupFull(usize),
     #[error("Member {member} is not a member of group {group}.")]
     UnknownMember { group: GroupId, member: String },
     #[error("Instance id {0} is unknown.")]
     UnknownInstance(InstanceId),
-    /// The instance id now belongs to another member id.
     #[error("instance id {instance} was fenced by member {owner}")]
     FencedInstance { instance: InstanceId, owner: MemberId },
-    /// The instance id is in use by a member that has not left.
     #[error("instance id {instance} is still in use by member {owner}")]
     UnreleasedInstance { instance: InstanceId, owner: MemberId },
     /// The member epoch is neither the current nor the previous one.

@@ -14,9 +14,7 @@ use crate::groups::commands::{text, wire_id};
 use crate::groups::{GroupShard, GroupTurn, check_response_size};
 use crate::{GroupId, InstanceId, MemberId};
 
-/// The `memberType` of a member of the classic protocol.
 const CLASSIC: i8 = 0;
-/// The `memberType` of a member of the consumer protocol.
 const CONSUMER: i8 = 1;
 
 /// Builds the v1 response; v0 lacks `member_type`.

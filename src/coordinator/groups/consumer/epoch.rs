@@ -17,12 +17,10 @@ use crate::GroupId;
 use crate::groups::{GroupRecord, GroupShard, GroupTurn, HardGroup, Interest};
 use crate::pattern::{WorkBudget, topics_matching};
 
-/// When to bump the group epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bump {
     /// Unconditionally, because a change already requires a new target assignment.
     Always,
-    /// Only if the metadata hash of the subscribed topics has changed.
     IfTopicsChanged,
 }
 

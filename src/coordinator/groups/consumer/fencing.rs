@@ -34,7 +34,6 @@ fn delete_member(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
     timers::stop(turn, group, member);
 }
 
-/// The distinct regular expressions that `members` subscribe to.
 fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<String> {
     let Some(group) = turn.consumer_group(group) else { return Vec::new() };
     let members = members.iter().filter_map(|id| group.member(id.as_str()));

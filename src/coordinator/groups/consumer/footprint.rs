@@ -21,7 +21,6 @@ const MEMBER_BYTES: usize = 800;
 const TOPIC_BYTES: usize = size_of::<TopicName>() + 8;
 /// One assigned partition and its entry in the owner map.
 const ASSIGNED_PARTITION_BYTES: usize = size_of::<AssignedPartition>() + 48;
-/// One resolved regular expression.
 const RESOLVED_BYTES: usize = 200;
 
 pub(crate) fn member_bytes(id: &MemberId, member: &Member) -> usize {

@@ -18,7 +18,6 @@ use super::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::packed::{Packer, Unpacker};
 use crate::{InstanceId, MemberId};
 
-/// The hard state of a consumer group.
 #[derive(Debug, Default)]
 pub struct ConsumerGroup {
     /// The group epoch, bumped by every change that requires a new target assignment.
@@ -116,7 +115,6 @@ impl ConsumerGroup {
         }
     }
 
-    /// The estimated memory used by the group.
     pub(crate) fn footprint_bytes(&self) -> usize {
         footprint::GROUP_BYTES + self.bytes
     }
@@ -130,7 +128,6 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
-    /// Returns a member together with its stored id.
     pub(crate) fn member_with_id(&self, id: &str) -> Option<MemberWithId<'_>> {
         self.members.get_key_value(id)
     }
@@ -158,7 +155,6 @@ impl ConsumerGroup {
         self.topics.keys()
     }
 
-    /// The subscribed topics that exist.
     pub(crate) fn existing_topics<'a>(
         &'a self,
         image: &'a Image,
@@ -214,7 +210,6 @@ impl ConsumerGroup {
         self.classic_members
     }
 
-    /// The number of classic members that support `protocol`.
     pub(crate) fn classic_protocol_supporters(&self, protocol: &str) -> usize {
         self.classic_protocols.get(protocol).copied().unwrap_or(0)
     }

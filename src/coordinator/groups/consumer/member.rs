@@ -109,7 +109,6 @@ pub struct Member {
 }
 
 impl Member {
-    /// Creates a member without a subscription or assignment.
     pub(crate) fn new() -> Self {
         Self { subscription: empty_subscription(), current: CurrentAssignment::default() }
     }
@@ -123,7 +122,6 @@ impl Member {
         pattern(&self.subscription)
     }
 
-    /// True if the member uses the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.subscription.classic.is_some()
     }

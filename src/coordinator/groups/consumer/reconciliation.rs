@@ -73,7 +73,6 @@ fn subscribed_ids(image: &Image, group: &ConsumerGroup, member: &Member) -> Vec<
     ids
 }
 
-/// The inputs of a reconciliation step other than the member.
 #[derive(Debug)]
 pub(super) struct ReconcileContext<'a> {
     /// The member's subscribed topics that exist, sorted by id.

@@ -15,7 +15,6 @@ use crate::{GroupId, InstanceId, MemberId};
 /// The minimum interval between two refreshes of a group's regular expressions.
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
 
-/// Whether a request changed its member's subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubscriptionChange {
     Unchanged,
@@ -79,7 +78,6 @@ pub(super) fn update(
     apply_update(shard, turn, group, admitted.id(), change)
 }
 
-/// A member's metadata before and after a request.
 #[derive(Debug)]
 pub(crate) struct MemberUpdate {
     /// False for a new member.

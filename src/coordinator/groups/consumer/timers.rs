@@ -47,7 +47,6 @@ pub(super) fn loaded(shard: &GroupShard, turn: &mut GroupTurn<'_>) {
     timers.into_iter().for_each(|(timer, delay_ms)| turn.set_timer(timer, delay_ms.into()));
 }
 
-/// Cancels all timers of a member.
 pub(crate) fn stop(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
     use ConsumerTimer::{Join, Rebalance, Session, Sync};
     for timer in [Session, Rebalance, Join, Sync] {

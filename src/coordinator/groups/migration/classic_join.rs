@@ -171,12 +171,10 @@ fn admit(
     response
 }
 
-/// True if the target assignment is up to date with the group epoch.
 fn has_target(turn: &GroupTurn<'_>, group: &GroupId) -> bool {
     turn.consumer_group(group).is_some_and(|group| group.target.epoch >= group.epoch)
 }
 
-/// The member's metadata, updated from the request.
 fn updated_metadata(
     before: &ConsumerMemberValue,
     call: &Call<JoinGroupRequest>,

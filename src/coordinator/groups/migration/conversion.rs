@@ -94,7 +94,6 @@ fn check_upgrade(
     }
 }
 
-/// A classic member converted for the consumer group.
 struct UpgradedMember {
     id: MemberId,
     subscription: ConsumerMemberValue,

@@ -169,7 +169,6 @@ pub(super) fn exceeds_length(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
 }
 
-/// Builds the response for one topic, with partitions in request order.
 fn topic_response(
     requested: &OffsetCommitRequestTopic,
     mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ErrorCode>,

@@ -65,7 +65,6 @@ const RARE_BYTES: usize = size_of::<RareFields>() + 16;
 #[derive(Debug, Default)]
 struct GroupOffsets {
     topics: Vec<TopicOffsets>,
-    /// The estimated memory used by `topics`.
     bytes: usize,
 }
 
@@ -179,7 +178,6 @@ impl CommittedOffsets {
         self.unpacked.keys().chain(only_pending)
     }
 
-    /// The next packed groups of a scan.
     pub(crate) fn scan_packed(
         &self,
         cursor: &mut ScanCursor,
@@ -197,13 +195,11 @@ impl CommittedOffsets {
         self.unpacked.contains_key(group) || self.packed.contains(group)
     }
 
-    /// The estimated memory used by all offsets.
     pub(crate) fn footprint_bytes(&self) -> usize {
         let committed = self.unpacked_bytes + self.packed.footprint_bytes();
         committed + self.topics.footprint_bytes() + self.pending.footprint_bytes()
     }
 
-    /// The offsets of open transactions.
     pub(crate) fn pending(&self) -> &PendingOffsets {
         &self.pending
     }
@@ -423,7 +419,6 @@ impl PartitionOffset {
         Self { partition, leader_epoch, offset, commit_timestamp, rare }
     }
 
-    /// The estimated memory used by this offset.
     fn bytes(&self) -> usize {
         OFFSET_BYTES + self.rare.as_ref().map_or(0, |rare| RARE_BYTES + rare.metadata.len())
     }

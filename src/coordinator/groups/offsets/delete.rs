@@ -254,7 +254,6 @@ pub(super) fn before_commit(
     }
 }
 
-/// Runs the next turn of the deletions in progress.
 pub(crate) fn resume_deletions(shard: &mut GroupShard, turn: &mut GroupTurn<'_>) {
     delete_topics(shard, turn);
     if let Some((group, token)) = shard.deletions.groups.pop_front() {

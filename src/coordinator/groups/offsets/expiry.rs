@@ -20,7 +20,6 @@ use crate::packed::ScanCursor;
 /// turn.
 const CHECKS_PER_TURN: usize = 1_000;
 
-/// The number of packed groups that are scanned at a time.
 const SCAN_STEP: usize = 64;
 
 #[derive(Debug, Default)]

@@ -50,7 +50,6 @@ impl TopicTable {
         shared
     }
 
-    /// Releases a group's reference to a topic.
     pub(crate) fn release(&mut self, key: &TopicKey) {
         let uses = self.uses.get_mut(key).expect("every topic of a group is counted");
         uses.groups -= 1;

@@ -20,7 +20,6 @@ pub(crate) struct PendingOffsets {
     /// The partitions for which each open transaction has offsets, including those since deleted by
     /// a tombstone.
     open: HashMap<ProducerId, Vec<(GroupId, TopicName, PartitionIndex)>>,
-    /// The estimated memory used.
     bytes: usize,
 }
 
@@ -83,7 +82,6 @@ impl PendingOffsets {
         offsets.into_iter().flatten().for_each(|offset| offset.superseded = true);
     }
 
-    /// Removes all pending offsets of a partition.
     pub(crate) fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
         self.retain(group, topic, partition, |_| false);
     }
@@ -106,7 +104,6 @@ impl PendingOffsets {
         committed
     }
 
-    /// The estimated memory used.
     pub(crate) fn footprint_bytes(&self) -> usize {
         self.bytes
     }
@@ -119,7 +116,6 @@ impl PendingOffsets {
             .is_some_and(|partitions| partitions.contains_key(&partition))
     }
 
-    /// The topic ids of a partition's pending offsets.
     pub(crate) fn topic_ids(
         &self,
         group: &str,

@@ -68,7 +68,6 @@ pub(crate) enum ProducerStatus {
 }
 
 impl ShardProducerState {
-    /// Initializes the mirror from the log's producer state.
     pub fn restore(&mut self, producers: &[LogProducer]) {
         for known in producers {
             let LogProducer { producer, coordinator_epoch, in_transaction } = *known;
@@ -80,7 +79,6 @@ impl ShardProducerState {
         self.swept_len = self.by_id.len();
     }
 
-    /// The estimated memory used.
     pub fn footprint_bytes(&self) -> usize {
         self.by_id.len() * PRODUCER_BYTES
     }
@@ -101,7 +99,6 @@ impl ShardProducerState {
         Some(ProducerIdAndEpoch { id, epoch: known.epoch })
     }
 
-    /// Records that a transactional record was written.
     pub(crate) fn record_write(&mut self, producer: ProducerIdAndEpoch) {
         let known = self.by_id.entry(producer.id).or_insert(ProducerEntry::UNKNOWN);
         known.epoch = producer.epoch;
@@ -130,7 +127,6 @@ impl ShardProducerState {
         }
     }
 
-    /// Records that a marker was written.
     pub(crate) fn record_marker(&mut self, marker: &TransactionMarker) {
         let known = ProducerEntry {
             epoch: marker.producer.epoch,

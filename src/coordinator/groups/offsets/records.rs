@@ -12,7 +12,6 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 use crate::record_codec::RecordValue;
 
 wire_structs! {
-    /// A committed offset.
     struct OffsetCommitValue {
         offset: Offset,
         /// [`LeaderEpoch::NONE`] if the consumer did not provide one.

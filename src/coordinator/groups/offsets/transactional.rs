@@ -66,7 +66,6 @@ pub(crate) fn commit_in_transaction(
     }
 }
 
-/// Completes the commits that waited for a verification result.
 pub(crate) fn complete_verification(
     shard: &mut GroupShard,
     turn: &mut GroupTurn<'_>,
@@ -255,7 +254,6 @@ pub(crate) fn transactional_commit_error(
     GroupReply::CommitInTransaction(response)
 }
 
-/// Builds the response for one topic, with partitions in request order.
 fn topic_response(
     requested: &TxnOffsetCommitRequestTopic,
     mut outcome: impl FnMut(&TxnOffsetCommitRequestPartition) -> Result<(), ErrorCode>,

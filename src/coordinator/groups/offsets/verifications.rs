@@ -60,7 +60,6 @@ impl Verifications {
         self.waiting_bytes
     }
 
-    /// Queues a commit until its transaction is verified.
     pub(crate) fn enqueue(
         &mut self,
         waiting: UnverifiedCommit,
@@ -95,7 +94,6 @@ impl Verifications {
         Enqueued::NeedsRequest(request)
     }
 
-    /// Removes and returns the commits that wait for the given effect.
     pub(crate) fn take(&mut self, producer: ProducerId, effect_id: Uuid) -> Vec<UnverifiedCommit> {
         self.take_if(producer, |request| request.effect_id == effect_id)
     }
@@ -125,7 +123,6 @@ impl Verifications {
     }
 }
 
-/// A waiting commit and the token for its response.
 #[derive(Debug)]
 pub(crate) struct UnverifiedCommit {
     pub(crate) call: Call<TxnOffsetCommitRequest>,
@@ -139,7 +136,6 @@ impl UnverifiedCommit {
         Self { call: Call::new(version, client, copy(request)), token }
     }
 
-    /// The memory used by the copy.
     pub(crate) fn bytes(&self) -> usize {
         let request = &self.call.request;
         let strings = [&request.transactional_id.0, &request.group_id.0, &request.member_id];

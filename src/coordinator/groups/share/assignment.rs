@@ -40,7 +40,6 @@ fn assignable(image: &Image, group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
     topics.flat_map(|topic| group.partitions.initialized.of_topic(topic.id)).collect()
 }
 
-/// The partitions in the target assignment.
 fn targeted(group: &ShareGroup) -> BTreeSet<TopicIdPartition> {
     group.targets.values().flatten().copied().collect()
 }

@@ -72,7 +72,6 @@ pub enum StateChange {
     Delete,
 }
 
-/// The settings that apply to the members of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MembershipSettings {
     pub session_timeout_ms: i32,

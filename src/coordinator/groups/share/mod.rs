@@ -64,7 +64,6 @@ pub struct ShareGroups {
     removed_topics: Arc<VecDeque<TopicId>>,
 }
 
-/// The soft state of one group.
 #[derive(Debug, Default)]
 struct Activity {
     /// Cached until the metadata changes.
@@ -149,7 +148,6 @@ impl ShareGroups {
         self.release_if_idle(turn.hard(), id);
     }
 
-    /// Repeats an operation that has failed.
     pub(super) fn retry(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) {
         operations::advance(self, turn, id);
         self.release_if_idle(turn.hard(), id);

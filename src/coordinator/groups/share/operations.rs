@@ -29,7 +29,6 @@ use crate::share_state::StoredStates;
 /// The most requests that wait for a group. Further ones fail with a retriable error.
 const QUEUED_MAX: usize = 64;
 
-/// The delay before a failed operation is repeated.
 const RETRY_BACKOFF_MS: i64 = 2_000;
 
 #[derive(Debug, Default)]
@@ -74,7 +73,6 @@ impl OperationQueue {
     }
 }
 
-/// Queues the request of an administrator.
 pub(super) fn enqueue(
     shard: &mut ShareGroups,
     turn: &mut GroupTurn<'_>,

@@ -72,7 +72,6 @@ wire_structs! {
         0x4857 => awaited: Vec<TopicName> as VersionedNames,
     }
 
-    /// Some partitions of one topic.
     struct NamedPartitions {
         topic_id: TopicId,
         topic_name: String,
@@ -101,7 +100,6 @@ impl ShareGroupRecord {
         KeyValue { key: key.into_bytes(), value }
     }
 
-    /// Deserializes a record of one of these types.
     pub(in crate::groups) fn decode(
         kind: i16,
         key: &mut StructReader<'_>,

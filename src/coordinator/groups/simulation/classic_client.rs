@@ -215,7 +215,6 @@ impl Client for ClassicClient {
     }
 }
 
-/// Encodes a consumer protocol message with its version prefix.
 fn versioned(message: &impl Encodable) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);

@@ -18,10 +18,8 @@ use crate::groups::{Call, Client as Caller, GroupCommand, GroupReply};
 
 /// A client with at most one request in flight.
 pub(super) trait Client {
-    /// The next request to send, if any.
     fn next(&mut self, now_ms: u64) -> Option<GroupCommand>;
     fn on_response(&mut self, reply: GroupReply);
-    /// Handles a request timeout.
     fn on_timeout(&mut self);
     /// True if the last request may be delivered twice. Commits are ordered on one connection, so a
     /// duplicate never overtakes a later commit.
@@ -37,14 +35,12 @@ pub(super) trait Client {
 pub(super) struct Positions(BTreeMap<i32, i64>);
 
 impl Positions {
-    /// Advances every position.
     pub(super) fn consume(&mut self) {
         for (partition, position) in &mut self.0 {
             *position += 1 + i64::from(*partition);
         }
     }
 
-    /// Keeps only these partitions.
     pub(super) fn retain(&mut self, owned: &BTreeSet<i32>) {
         self.0.retain(|partition, _| owned.contains(partition));
     }

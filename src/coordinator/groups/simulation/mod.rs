@@ -95,16 +95,11 @@ struct Exchange {
 }
 
 enum Event {
-    /// A client may send its next request.
     Tick(usize),
-    /// A request reaches the coordinator.
     Arrives(Exchange, GroupCommand),
-    /// A response reaches the client.
     Response(Exchange, GroupReply),
     Timeout(Exchange),
-    /// A client crashes and restarts.
     Crash(usize),
-    /// A client pauses.
     Stall(usize),
     /// The coordinator crashes and restarts.
     Restart,
@@ -266,7 +261,6 @@ impl Simulation {
         }
     }
 
-    /// Schedules the next fault, of a random kind and at a random time.
     fn schedule_next_faults(&mut self) {
         if !self.schedule.faulty || self.schedule.now_ms > FAULTS_MS {
             return;

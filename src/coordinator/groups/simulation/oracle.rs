@@ -19,7 +19,6 @@ impl Oracle {
         Self { topic_id, committed: BTreeMap::new() }
     }
 
-    /// Checks the invariants that hold after every step.
     pub(super) fn check<'a>(
         &mut self,
         shard: &mut TestGroups,

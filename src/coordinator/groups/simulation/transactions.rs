@@ -33,7 +33,6 @@ const PRODUCERS: usize = 4;
 /// The simulated time with faults, and the time after that in which every transaction must end.
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 30_000;
-/// The timeout of a request or marker.
 const REQUEST_TIMEOUT_MS: u64 = 2_000;
 
 #[test]
@@ -90,16 +89,12 @@ enum Sender {
 }
 
 enum Event {
-    /// A producer may take its next step.
     Tick(usize),
-    /// A command reaches the shard.
     Arrives(Sender, Box<GroupCommand>),
-    /// A response reaches a producer.
     Response(usize, u64, Vec<i16>),
     Timeout(usize, u64),
     /// The transaction coordinator sends a marker, unless it was already acknowledged.
     SendMarker(TransactionMarker),
-    /// A producer crashes and restarts.
     Crash(usize),
     /// The shard crashes and is reloaded.
     Restart,
@@ -158,7 +153,6 @@ impl Simulation {
         self.shard.advance_ms(self.schedule.pass_until(end_ms));
     }
 
-    /// Ends all open transactions and asserts that none hangs.
     fn end_open_transactions(&mut self) {
         self.schedule.retain(|event| !matches!(event, Event::Bystander));
         for producer in &mut self.producers {

@@ -132,7 +132,6 @@ impl Coordinator {
         self.names.values().any(|known| known.state == State::Ending(*marker))
     }
 
-    /// Records that the marker was written.
     pub(super) fn marked(&mut self, marker: &TransactionMarker) {
         let ending = State::Ending(*marker);
         let known = self.names.values_mut().find(|known| known.state == ending);
@@ -168,7 +167,6 @@ type Place = (String, i32);
 /// A producer id and the ordinal of one of its transactions.
 type Transaction = (ProducerId, u64);
 
-/// The oracle: tracks which offsets must be visible.
 #[derive(Default)]
 pub(super) struct Oracle {
     /// The number of log entries processed.

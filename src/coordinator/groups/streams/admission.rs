@@ -16,7 +16,6 @@ use crate::{GroupId, MemberId};
 /// The limit of DNS.
 const HOST_BYTES_MAX: usize = 255;
 
-/// Checks the fields of a request against each other.
 pub(super) fn validate(request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
     let mut subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     require(

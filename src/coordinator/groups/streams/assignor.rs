@@ -15,7 +15,6 @@ use super::topology::ConfiguredTopology;
 
 pub(super) const NAME: &str = "sticky";
 
-/// What the assignor knows about a member.
 pub(super) struct MemberSpec<'a> {
     pub(super) process_id: &'a str,
     pub(super) assigned: &'a Tasks,

@@ -44,7 +44,6 @@ impl StreamsGroupsHard {
         self.groups.keys()
     }
 
-    /// The estimated memory of all groups.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -117,7 +116,6 @@ pub(crate) enum MemberState {
     Unknown = 127,
 }
 
-/// A member's epoch and tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) epoch: i32,
@@ -213,7 +211,6 @@ impl StreamsGroup {
         !self.members.is_empty() && self.consumers.contains_key(topic)
     }
 
-    /// The estimated memory of the group.
     pub(crate) fn bytes(&self) -> usize {
         let configs = self.metadata.assignment_configs.heap_bytes();
         GROUP_BYTES + configs + self.topology_bytes + self.member_bytes

@@ -52,7 +52,6 @@ const SLOW_BYTES: usize = 1 << 20;
 /// The same for a group that consumes this many partitions.
 const SLOW_PARTITIONS: usize = 2_000;
 
-/// Resolves the settings of a group against a metadata image.
 pub trait StreamsSettingsSource: Debug + Send + Sync {
     fn resolve(&self, image: &Image, group: &str) -> StreamsSettings;
 }

@@ -53,7 +53,6 @@ fn may_own_any(owned: Option<&Tasks>, tasks: &Tasks) -> bool {
     owned.is_none_or(|owned| tasks.iter().any(|(role, task, _)| owned.contains(role, task)))
 }
 
-/// How a member's tasks differ from its target.
 #[derive(Default)]
 struct Difference<'a> {
     /// What the member has while it revokes.

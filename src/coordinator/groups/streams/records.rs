@@ -85,7 +85,6 @@ wire_structs! {
         warmup_pending_revocation: Vec<AssignedTaskIds>,
     }
 
-    /// Some tasks of one subtopology.
     struct AssignedTaskIds {
         subtopology_id: String,
         partitions: Vec<i32>,
@@ -128,7 +127,6 @@ wire_structs! {
         repartition_source_topics: Vec<i16>,
     }
 
-    /// Some tasks of one subtopology.
     struct TaskIds {
         subtopology_id: String,
         partitions: Vec<i32>,
@@ -187,7 +185,6 @@ impl StreamsGroupRecord {
         KeyValue { key: key.into_bytes(), value }
     }
 
-    /// Deserializes a record of one of these types.
     pub(in crate::groups) fn decode(
         kind: i16,
         key: &mut StructReader<'_>,

@@ -36,7 +36,6 @@ pub(super) struct Broker {
     released: Vec<Released>,
 }
 
-/// A response on its way to a producer.
 pub(super) struct Released {
     pub(super) exchange: Exchange,
     pub(super) response: Response,
@@ -244,7 +243,6 @@ impl Broker {
         }
     }
 
-    /// Advances the marker write of `id` by one step.
     fn advance_markers(&mut self, id: &TransactionalId, reports: bool) {
         let Some(write) = self.marker_writes.get_mut(id) else { return };
         let WriteMarkers { producer, outcome, version, partitions, .. } = &write.request;

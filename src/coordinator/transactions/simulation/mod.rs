@@ -112,19 +112,13 @@ fn number_of(partition: &TopicPartition) -> usize {
 }
 
 enum Event {
-    /// A producer may send its next request.
     Tick(usize),
-    /// A request reaches the broker.
     Arrives(Exchange, Request),
-    /// A response reaches the producer.
     Response(Exchange, Response),
     /// A request times out and will be retried.
     Timeout(Exchange),
-    /// A producer crashes and restarts.
     Crash(usize),
-    /// A producer pauses.
     Stall(usize),
-    /// The broker crashes and restarts.
     Restart,
     /// The coordinator is reloaded, as after a failed append.
     Reload,
@@ -341,7 +335,6 @@ impl Simulation {
         waits.then_some(running)
     }
 
-    /// Schedules the next fault, of a random kind and at a random time.
     fn schedule_next_fault(&mut self) {
         let index = usize::try_from(self.schedule.below(PRODUCERS as u64)).expect("small");
         let event = match self.schedule.below(6) {

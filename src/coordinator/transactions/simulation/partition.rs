@@ -6,7 +6,6 @@ use highwater_types::{ProducerId, ProducerIdAndEpoch, TransactionResult, Transac
 
 use crate::transactions::test_coordinator::producer;
 
-/// One record of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Write {
     pub(super) producer: ProducerIdAndEpoch,
@@ -24,11 +23,9 @@ pub(super) enum Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AppendResult {
     Appended,
-    /// The record is already in the log.
     Duplicate,
     /// The transaction is not open here. Verify it, then retry with this verification guard.
     NeedsVerification(u64),
-    /// The producer epoch is stale.
     Fenced,
     /// The sequence number leaves a gap.
     OutOfOrder,

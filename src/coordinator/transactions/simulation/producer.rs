@@ -23,7 +23,6 @@ pub(super) enum Request {
     Coordinator(TransactionCommand),
     /// InitProducerId for two-phase commit, which keeps an ongoing transaction.
     Keep(InitProducer),
-    /// A produce request.
     Write(Writing),
 }
 
@@ -43,7 +42,6 @@ pub(super) enum Response {
     Written(Result<(), WriteError>),
 }
 
-/// Why a record was not written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteError {
     Fenced,

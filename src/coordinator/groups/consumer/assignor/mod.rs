@@ -11,10 +11,8 @@ use highwater_types::TopicId;
 
 use super::partitions::{Target, TopicIdPartition};
 
-/// The owner of an unassigned partition.
 const UNASSIGNED: u32 = u32::MAX;
 
-/// The input of an assignor.
 #[derive(Debug)]
 pub(super) struct AssignmentSpec<'a> {
     /// The subscribed topics that exist, sorted by id.
@@ -34,13 +32,11 @@ pub(super) struct AssignedTopic {
 
 #[derive(Debug)]
 pub(super) struct Subscriber<'a> {
-    /// The instance id, if the member is static.
     pub(super) instance: Option<&'a str>,
     /// The member's previous target assignment.
     pub(super) target: &'a [TopicIdPartition],
 }
 
-/// The topics that each member subscribes to.
 #[derive(Debug)]
 pub(super) enum Subscriptions {
     /// All members subscribe to all topics.
@@ -59,7 +55,6 @@ pub(super) struct Racks {
     pub(super) of_partitions: Vec<Vec<Rack>>,
 }
 
-/// The server-side assignors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
     /// Balanced and sticky.

@@ -31,7 +31,6 @@ pub(super) fn assign(spec: &AssignmentSpec<'_>) -> Owners {
     owners
 }
 
-/// The order in which members receive their ranges.
 fn order(spec: &AssignmentSpec<'_>) -> Vec<usize> {
     let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|member| {

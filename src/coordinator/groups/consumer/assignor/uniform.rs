@@ -50,7 +50,6 @@ fn assign_heterogeneous(spec: &AssignmentSpec<'_>, topics_of: &[Vec<usize>]) -> 
     state.owners
 }
 
-/// The members that subscribe to each topic.
 fn subscribers(spec: &AssignmentSpec<'_>, topics_of: &[Vec<usize>]) -> Vec<Vec<usize>> {
     let mut subscribers = vec![Vec::new(); spec.topics.len()];
     for (member, topics) in topics_of.iter().enumerate() {

@@ -19,7 +19,6 @@ use crate::groups::consumer::metadata_hash;
 /// The most partitions that a topology may consume, which also bounds its tasks.
 const INPUT_PARTITIONS_MAX: usize = 100_000;
 
-/// The number of topics that a status names.
 const TOPICS_SHOWN: usize = 3;
 
 /// A topology together with the topics of one metadata image.
