@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use highwater_broker::mirror::{Destination, DestinationError, MirrorRules};
+use highwater_broker::mirror::{Destination, DestinationError, LocalLog, MirrorRules};
 use highwater_config::mirror::{
     MIRROR_STOPPED, MirrorState, MirroredTopic, is_read_only, is_stopped,
 };
@@ -13,7 +13,7 @@ use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::ClusterOptions;
 use highwater_metadata::{ConfigResource, Image, Topic};
 use highwater_observe::{MirrorMetrics, error};
-use highwater_types::{Timestamp, TopicName};
+use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
 use tokio::sync::{Notify, watch};
 
 use crate::config::MirrorConfig;
@@ -105,6 +105,11 @@ impl Context {
         self.shared.config.as_ref()
     }
 
+    /// For the parts that run only after the source has responded.
+    pub(crate) fn source_config(&self) -> &MirrorConfig {
+        self.config().expect("there is a source")
+    }
+
     pub(crate) fn source(&self) -> Result<&ClusterOptions, Problem> {
         let missing = || Problem::other("the broker runs without --mirror-config");
         self.config().map(|config| &config.source).ok_or_else(missing)
@@ -146,6 +151,18 @@ impl Context {
     /// The broker's time.
     pub(crate) fn wall(&self) -> Timestamp {
         self.destination.env().clock.wall()
+    }
+
+    /// The problem names the partition.
+    pub(crate) fn log(&self, topic: &Topic, name: &TopicPartition) -> Result<LocalLog, Problem> {
+        let log = self.destination.log(topic.id, name.partition);
+        log.map_err(|error| Problem::from(error).during(name))
+    }
+
+    /// `None` if the log is missing or offline.
+    pub(crate) fn log_end(&self, image: &Image, name: &TopicPartition) -> Option<Offset> {
+        let topic = image.topic(name.topic.as_str())?;
+        Some(self.destination.log(topic.id, name.partition).ok()?.offsets().end)
     }
 
     /// Stores the state that `change` makes of each topic's. `None` is that of an ordinary topic.

@@ -27,6 +27,14 @@ impl Problem {
         Self::new(Cause::Other, text)
     }
 
+    pub(crate) fn source_failed(how: impl Display) -> Self {
+        Self::other(format_args!("the source failed: {how}"))
+    }
+
+    pub(crate) fn no_leader() -> Self {
+        Self::new(Cause::Unreachable, "it has no leader at the source")
+    }
+
     /// Says what could not be done.
     pub(crate) fn during(self, what: impl Display) -> Self {
         Self::new(self.cause, format_args!("{what}: {self}"))
@@ -72,7 +80,7 @@ impl From<ClientError> for Problem {
             _ if error.is_transient() => {
                 Self::new(Cause::Unreachable, format_args!("the source is unreachable: {error}"))
             }
-            _ => Self::other(format_args!("the source failed: {error}")),
+            _ => Self::source_failed(error),
         }
     }
 }

@@ -102,11 +102,8 @@ fn tally(context: &Context) -> BTreeMap<usize, Tally> {
         };
         counts[shown as usize].1 += topic.partitions.len() as i64;
         if let Some(error) = state.error {
-            add(
-                &format_args!("{}: ", topic.name),
-                &Problem::new(Cause::Diverged, error),
-                topic.partitions.len(),
-            );
+            let problem = Problem::new(Cause::Diverged, error);
+            add(&format_args!("{}: ", topic.name), &problem, topic.partitions.len());
         }
     }
     let metrics = &context.shared.metrics;

@@ -118,11 +118,8 @@ impl Status {
         topics.flat_map(|(name, topic, following)| {
             indexes(topic.partitions.len()).zip(&topic.partitions).map(move |(index, partition)| {
                 let name = TopicPartition { topic: name.clone(), partition: index };
-                (
-                    Led { partition: name, leader_epoch: partition.leader_epoch },
-                    following,
-                    partition,
-                )
+                let led = Led { partition: name, leader_epoch: partition.leader_epoch };
+                (led, following, partition)
             })
         })
     }

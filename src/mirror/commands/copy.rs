@@ -10,7 +10,7 @@ use highwater_env as env;
 use highwater_kafka_client::OffsetAt;
 use highwater_metadata::ConfigResource;
 use highwater_observe::MirrorErrorCause as Cause;
-use highwater_types::{Offset, Timestamp, TopicName};
+use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
 
 use super::promote::promote;
 use super::{Refusal, describe, omissions};
@@ -19,7 +19,8 @@ use crate::context::{Context, Shared, mirrored_topics};
 use crate::fetcher;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
-use crate::refresh::{ConfigScope, GroupRefresher, Refresher};
+use crate::refresh::{ConfigScope, GroupRefresher, Listed, Refresher};
+use crate::status::indexes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The copy fails after this long without progress.
@@ -79,7 +80,7 @@ async fn run(
     check(context, |_| true)?;
     let topics: Vec<_> = context.status.borrow().topics.keys().cloned().collect();
     omissions::find(&mut refresher.source, &Patterns::default()).await?.into_result()?;
-    let selection = &context.config().expect("there is a source").topics;
+    let selection = &context.source_config().topics;
     if !topics.iter().any(|name| selection.contains(name.as_str())) {
         let reason = "the file selects no topic that the source has and lets it describe";
         return Err(refusal_with_notes(context, reason));
@@ -116,11 +117,9 @@ async fn run(
     context.set_stopped(true)?;
     let aborted = promote(context, &topics).await?.len();
     let mut notes = describe::notes(context);
-    notes.extend(
-        (aborted > 0).then(|| {
-            format!("transactions that were open, and are aborted in the copy: {aborted}")
-        }),
-    );
+    if aborted > 0 {
+        notes.push(format!("transactions that were open, and are aborted in the copy: {aborted}"));
+    }
     Ok(notes)
 }
 
@@ -142,10 +141,8 @@ async fn set_bounds(
 ) -> Result<(), Problem> {
     let context = refresher.context;
     let by_time = match from {
-        CopyFrom::Time(time) => {
-            Some(refresher.source.list_offsets(topics, OffsetAt::Time(time)).await?)
-        }
-        CopyFrom::Offset(_) | CopyFrom::Last(_) => None,
+        CopyFrom::Time(time) => refresher.source.list_offsets(topics, OffsetAt::Time(time)).await?,
+        CopyFrom::Offset(_) | CopyFrom::Last(_) => Listed::new(),
     };
     let starts = refresher.source.list_offsets(topics, OffsetAt::Earliest).await?;
     let ends = refresher.source.list_offsets(topics, OffsetAt::Latest).await?;
@@ -164,19 +161,15 @@ async fn set_bounds(
         let start = starts[&name].clone().map_err(in_partition)?;
         let overrides =
             context.destination.image().overrides(&ConfigResource::Topic(name.topic.clone()));
-        let first = match (from, &by_time) {
-            _ if TopicSettings::resolve(defaults.layers(), &overrides).cleanup_policy.compact => {
-                start
-            }
-            (CopyFrom::Offset(offset), _) => offset,
-            (CopyFrom::Last(count), _) => Offset::new(end.get().saturating_sub(count)),
-            (CopyFrom::Time(_), listed) => {
-                let found = listed
-                    .as_ref()
-                    .map(|listed| listed[&name].clone())
-                    .transpose()
-                    .map_err(in_partition)?;
-                found.filter(|offset| *offset >= Offset::ZERO).unwrap_or(end)
+        let is_compacted =
+            TopicSettings::resolve(defaults.layers(), &overrides).cleanup_policy.compact;
+        let first = match from {
+            _ if is_compacted => start,
+            CopyFrom::Offset(offset) => offset,
+            CopyFrom::Last(count) => Offset::new(end.get().saturating_sub(count)),
+            CopyFrom::Time(_) => {
+                let found = by_time[&name].clone().map_err(in_partition)?;
+                if found >= Offset::ZERO { found } else { end }
             }
         };
         if let Some(partition) = context.status.borrow_mut().partition_mut(&name) {
@@ -217,14 +210,12 @@ fn check(context: &Context, is_fatal: impl Fn(Cause) -> bool) -> Result<(), Refu
     }
     let status = context.status.borrow();
     for (name, topic) in &status.topics {
-        let names = crate::status::indexes(topic.partitions.len());
-        let names = names
-            .map(|partition| highwater_types::TopicPartition { topic: name.clone(), partition });
+        let names = indexes(topic.partitions.len())
+            .map(|partition| TopicPartition { topic: name.clone(), partition });
         let mut problems = names.filter_map(|name| status.problem_of(&name));
-        problems
-            .find(|problem| is_fatal(problem.cause))
-            .into_iter()
-            .for_each(|problem| refusal.add(name, problem));
+        if let Some(problem) = problems.find(|problem| is_fatal(problem.cause)) {
+            refusal.add(name, problem);
+        }
     }
     refusal.into_result()
 }

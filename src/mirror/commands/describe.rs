@@ -46,10 +46,8 @@ pub(super) fn of_topics<'a>(
     let status = context.status.borrow();
     let stored_id =
         || image.topics.keys().find_map(|name| Some(image.mirror_state(name)?.source_cluster_id));
-    let general = status
-        .problems
-        .iter()
-        .filter(|(part, _)| !matches!(part, Part::Topic(_) | Part::Configs(_)));
+    let problems = status.problems.iter();
+    let general = problems.filter(|(part, _)| !matches!(part, Part::Topic(_) | Part::Configs(_)));
     MirrorResponse {
         source_cluster_id: status.source_cluster_id.clone().or_else(stored_id),
         partitions,
@@ -91,16 +89,13 @@ fn partitions_of(context: &Context, image: &Image, name: &TopicName) -> Vec<Mirr
         Some((MirrorState::Stopped, _)) | None => ("STOPPED", None),
     };
     let is_mirroring = state == "MIRRORING";
-    let listed = status
-        .topics
-        .get(name)
-        .filter(|_| is_mirroring)
-        .map_or(0, |source| source.partitions.len());
+    let source = if is_mirroring { status.topics.get(name) } else { None };
+    let listed = source.map_or(0, |source| source.partitions.len());
     let count = local.map_or(0, |topic| topic.partitions.len()).max(listed);
     let is_silent = is_silent(context);
     let row = |index| {
         let partition = TopicPartition { topic: name.clone(), partition: index };
-        let problem = status.problem_of(&partition).filter(|_| is_mirroring);
+        let problem = if is_mirroring { status.problem_of(&partition) } else { None };
         let is_cut_off = problem.is_some_and(|problem| {
             matches!(problem.cause, Cause::Unreachable | Cause::Authentication)
         });

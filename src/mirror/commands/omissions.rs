@@ -26,7 +26,7 @@ const UNLISTED: &str = "cannot tell whether the source hides topics or groups; g
 /// Returns the omissions among the topics that `patterns` cover. Must follow a refresh.
 pub(super) async fn find(source: &mut Source<'_>, patterns: &Patterns) -> Result<Refusal, Problem> {
     let context = source.context;
-    let config = context.config().expect("there is a source");
+    let config = context.source_config();
     let mut omissions = Refusal::default();
     for name in shadowed_topics(context).iter().filter(|name| covers(patterns, name)) {
         omissions.add(name, SHADOWED);

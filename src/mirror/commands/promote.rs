@@ -30,17 +30,14 @@ pub(super) async fn promote(
 ) -> Result<Vec<AbortedTransaction>, Problem> {
     let stopping = |_: &_, state: Option<_>| {
         let state: MirroredTopic = state?;
-        let error = state.error.clone().filter(|_| state.has_unfinished_start());
+        let error = if state.has_unfinished_start() { state.error.clone() } else { None };
         Some(MirroredTopic { state: MirrorState::Stopping, error, ..state })
     };
     context.change_states(topics.iter().cloned(), stopping)?;
-    let finished = finish(context)
-        .await
-        .map_err(|problem| problem.during("the promotion has not finished, and is retried"));
-    context
-        .status
-        .borrow_mut()
-        .settle(Part::Promotion, finished.as_ref().map(drop).map_err(Clone::clone));
+    let what = "the promotion has not finished, and is retried";
+    let finished = finish(context).await.map_err(|problem| problem.during(what));
+    let outcome = finished.as_ref().map(drop).map_err(Clone::clone);
+    context.status.borrow_mut().settle(Part::Promotion, outcome);
     finished
 }
 

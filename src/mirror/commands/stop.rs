@@ -2,10 +2,12 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::mirror::{AbortedTransaction, MirrorResponse};
 use highwater_config::mirror::MirrorState;
+use highwater_metadata::Topic;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, TopicName, TopicPartition};
@@ -14,7 +16,6 @@ use super::promote::{logs_of, promote, skip_schema_ids};
 use super::{Refusal, abridged, covers, describe, omissions, refuse_unmatched, unless_cancelled};
 use crate::context::{Context, mirrored_topics};
 use crate::patterns::Patterns;
-use crate::problem::Problem;
 use crate::refresh::{ConfigScope, GroupRefresher, Refresher};
 use crate::status::Part;
 
@@ -180,13 +181,11 @@ async fn attempt(
     refresher.source.note_missing_users_and_quotas().await;
     step.set(READING_WATERMARKS);
     let later = read_watermarks(refresher, &topics).await?;
-    for (name, offset) in
-        later.iter().filter(|(name, offset)| watermarks.get(*name) != Some(offset))
-    {
-        refusal.add(
-            name,
-            format_args!("it is still being written to, up to offset {offset}; stop its producers"),
-        );
+    for (name, offset) in &later {
+        if watermarks.get(name) != Some(offset) {
+            let reason = format!("it is still being written to, up to offset {offset}");
+            refusal.add(name, format_args!("{reason}; stop its producers"));
+        }
     }
     refusal.into_result()?;
     check_states(context, &topics)?;
@@ -236,19 +235,15 @@ async fn caught_up(
     let deadline =
         deadline.min(context.monotonic() + QUIET_TIME).max(context.monotonic() + POLL_INTERVAL);
     let is_behind = |(name, offset): (&TopicPartition, &Offset)| {
-        let image = context.destination.image();
-        let log = image
-            .topic(name.topic.as_str())
-            .map(|topic| context.destination.log(topic.id, name.partition));
-        log.is_some_and(|log| log.is_ok_and(|log| log.offsets().end < *offset))
+        context.log_end(&context.destination.image(), name).is_some_and(|end| end < *offset)
     };
     while watermarks.iter().any(is_behind) && context.monotonic() < deadline {
         context.timers().sleep(POLL_INTERVAL / 4).await;
     }
-    match watermarks.iter().any(is_behind) {
-        true => check_logs(context, &watermarks).map(|()| watermarks),
-        false => Ok(watermarks),
+    if watermarks.iter().any(is_behind) {
+        check_logs(context, &watermarks)?;
     }
+    Ok(watermarks)
 }
 
 async fn read_watermarks(
@@ -273,18 +268,13 @@ fn check_logs(context: &Context, watermarks: &Watermarks) -> Result<(), Refusal>
     let mut refusal = Refusal::default();
     for (name, source_end) in watermarks {
         let Some(topic) = image.topic(name.topic.as_str()) else { continue };
-        let log = context
-            .destination
-            .log(topic.id, name.partition)
-            .map_err(|error| Problem::from(error).during(name))?;
+        let log = context.log(topic, name)?;
         let end = log.offsets().end;
         if let Some(problem) = status.problem_of(name) {
             refusal.add(name, problem);
         } else if end != *source_end {
-            refusal.add(
-                name,
-                format_args!("it ends at offset {end}, and at the source at {source_end}"),
-            );
+            let reason = format!("it ends at offset {end}, and at the source at {source_end}");
+            refusal.add(name, reason);
         } else if let Some(offset) = log.first_open() {
             refusal.add(name, format_args!("a transaction is open since offset {offset}"));
         } else if !status.partition(name).is_some_and(|partition| partition.is_verified) {
@@ -303,10 +293,8 @@ fn check_states(context: &Context, topics: &[TopicName]) -> Result<(), Refusal> 
             format!("`highwater mirror stop --force --topics {name}` promotes it as it is");
         match state.state {
             MirrorState::Failed => {
-                refusal.add(
-                    name,
-                    format_args!("it is FAILED: {}; {advice}", state.error.unwrap_or_default()),
-                );
+                let error = state.error.unwrap_or_default();
+                refusal.add(name, format_args!("it is FAILED: {error}; {advice}"));
             }
             MirrorState::Mirroring if context.selects_topic(name.as_str()) => {}
             _ => refusal.add(name, format_args!("it is PAUSED, so its lag is unknown; {advice}")),
@@ -376,10 +364,7 @@ async fn finish(
     Ok(response)
 }
 
-fn local_topics(
-    context: &Context,
-    names: &[TopicName],
-) -> Vec<std::sync::Arc<highwater_metadata::Topic>> {
+fn local_topics(context: &Context, names: &[TopicName]) -> Vec<Arc<Topic>> {
     let image = context.destination.image();
     names.iter().filter_map(|name| image.topic(name.as_str()).cloned()).collect()
 }

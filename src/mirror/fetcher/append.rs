@@ -56,8 +56,7 @@ impl Fetcher<'_> {
                 partition.bounds = Some(bounds.start..position.offset)
             });
         }
-        let invalid =
-            invalid.map(|invalid| Problem::other(format!("the source failed: {invalid}")).into());
+        let invalid = invalid.map(|invalid| Problem::source_failed(invalid).into());
         held.or(invalid).map_or(Ok(()), Err)?;
         let is_verified = self.cursor(name).expected.is_none();
         self.with_status(name, |partition| {
@@ -105,15 +104,12 @@ impl Fetcher<'_> {
         }
         let image = destination.image();
         let state = image.topic_by_id(topic_id).and_then(|topic| topic.partition(name.partition));
-        let epoch = batches.iter().map(|batch| batch.leader_epoch()).max();
-        if let Some(epoch) =
-            epoch.filter(|epoch| state.is_some_and(|state| state.leader_epoch < *epoch))
+        if let Some(state) = state
+            && let Some(epoch) = batches.iter().map(|batch| batch.leader_epoch()).max()
+            && state.leader_epoch < epoch
         {
-            destination.raise_leader_epochs(&[(
-                topic_id,
-                name.partition,
-                epoch_covering(epoch),
-            )])?;
+            let raised = (topic_id, name.partition, epoch_covering(epoch));
+            destination.raise_leader_epochs(&[raised])?;
         }
         // A log that is copied anew has reached further before.
         let reached = if local.end == Offset::ZERO { log.known_end() } else { local.end };
@@ -198,14 +194,12 @@ fn check(
 ) -> Result<(), Setback> {
     if let Some(end) = fetched.diverges_at {
         let how = format!("the source has other records from offset {end} on");
-        return Err(diverged(
-            name,
-            format!("{how}, and the local log ends at {}", position.offset),
-        ));
+        let how = format!("{how}, and the local log ends at {}", position.offset);
+        return Err(diverged(name, how));
     }
     if !(Offset::ZERO..=FOLLOWED_OFFSET_MAX).contains(&fetched.high_watermark) {
-        let text = format!("the source failed: its high watermark is {}", fetched.high_watermark);
-        return Err(Problem::other(text).into());
+        let how = format!("its high watermark is {}", fetched.high_watermark);
+        return Err(Problem::source_failed(how).into());
     }
     Ok(())
 }

@@ -21,7 +21,6 @@ use highwater_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::watch;
 
 use self::gaps::Stalls;
-use self::schedules::AbsentTargets;
 use crate::context::{Context, Failure};
 use crate::identity::BatchIdentity;
 use crate::problem::Problem;
@@ -47,7 +46,9 @@ struct Fetcher<'a> {
     /// The next batch of one of these is too large for a response.
     suspects: BTreeSet<TopicPartition>,
     includes_delayed: bool,
-    absent_targets: AbsentTargets,
+    /// The targets of schedules that do not exist here, with the number of the topic listing at
+    /// which each was first missed.
+    absent_targets: HashMap<TopicId, u64>,
     stalls: Stalls,
     /// The topics in which a log start offset has been raised, and is not durable yet.
     trimmed: BTreeSet<TopicId>,
@@ -116,7 +117,7 @@ impl<'a> Fetcher<'a> {
             session: FetchSession::default(),
             suspects: BTreeSet::new(),
             includes_delayed: false,
-            absent_targets: AbsentTargets::default(),
+            absent_targets: HashMap::new(),
             stalls: Stalls::default(),
             trimmed: BTreeSet::new(),
             turn_began_at: Duration::ZERO,
@@ -183,11 +184,8 @@ impl<'a> Fetcher<'a> {
             partition_bytes_max: bytes_max as i32,
             includes_delayed: self.includes_delayed,
         };
-        self.context
-            .status
-            .borrow_mut()
-            .fetching_since
-            .insert(self.broker, self.context.monotonic());
+        let now = self.context.monotonic();
+        self.context.status.borrow_mut().fetching_since.insert(self.broker, now);
         let fetched = self.session.fetch(client, limits).await;
         self.context.status.borrow_mut().fetching_since.remove(&self.broker);
         if fetched.as_ref().is_err_and(ClientError::is_oversized) {

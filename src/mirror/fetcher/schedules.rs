@@ -1,20 +1,13 @@
 //! Holds back the outcome of a firing until its copies are durable in the mirrored target. After a
 //! failover, an outcome without its copy would be a record that never fires.
 
-use std::collections::HashMap;
-
 use highwater_config::mirror::MirrorState;
 use highwater_log::VerifiedBatches;
 use highwater_log::schedule::firing_log::{Event, Target};
-use highwater_types::{Offset, TopicId, TopicPartition};
+use highwater_types::{Offset, TopicPartition};
 
 use super::{Fetcher, Setback};
 use crate::problem::Problem;
-
-/// The targets that do not exist here, with the number of the topic listing at which each was first
-/// missed.
-#[derive(Debug, Default)]
-pub(super) struct AbsentTargets(HashMap<TopicId, u64>);
 
 const ABSENT_TARGETS_MAX: usize = 10_000;
 
@@ -72,7 +65,7 @@ impl Fetcher<'_> {
             return false;
         }
         let status = self.context.status.borrow();
-        let absent = &mut self.absent_targets.0;
+        let absent = &mut self.absent_targets;
         if absent.len() >= ABSENT_TARGETS_MAX {
             absent.clear();
         }

@@ -104,9 +104,8 @@ impl Fetcher<'_> {
     ) -> Result<(), Setback> {
         let name = &end.led.partition;
         if !(Offset::ZERO..=FOLLOWED_OFFSET_MAX).contains(&log_start) {
-            return Err(
-                Problem::other(format!("the source's log starts at offset {log_start}")).into()
-            );
+            let text = format!("the source's log starts at offset {log_start}");
+            return Err(Problem::other(text).into());
         }
         let floor = self.with_status(name, |partition| {
             partition.is_verified = false;
@@ -123,7 +122,8 @@ impl Fetcher<'_> {
         }
         let log_start = log_start.max(floor.flatten().unwrap_or(Offset::ZERO));
         cursor.expected = end.last.filter(|last| last.origin.last_offset >= log_start);
-        if let Some((epoch, offset)) = epoch_end.filter(|_| cursor.expected.is_some())
+        if cursor.expected.is_some()
+            && let Some((epoch, offset)) = epoch_end
             && (offset < end.offsets.end || epoch < end.last_epoch())
         {
             let how = format!("its leader epoch {epoch} ends at offset {offset} there");

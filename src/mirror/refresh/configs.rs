@@ -36,7 +36,10 @@ pub(super) fn of_topic(
     translate_timestamp_difference(&mut entries, excluded);
     let mut copied = CopiedConfigs::default();
     for ConfigEntry { name, value, source, .. } in &entries {
-        let Some(value) = value.as_ref().filter(|_| is_copied(name, excluded)) else { continue };
+        let Some(value) = value else { continue };
+        if !is_copied(name, excluded) {
+            continue;
+        }
         let Some(setting) = table::topic(name) else {
             if *source != ConfigSource::Default {
                 copied.skipped.push((name.clone(), "this broker does not know it".to_owned()));

@@ -42,7 +42,7 @@ impl GroupRefresher<'_> {
             Some(configured) => self.with_formerly_configured(configured, listed),
             None => listed.to_vec(),
         };
-        let selection = &context.config().expect("there is a source").groups;
+        let selection = &context.source_config().groups;
         groups.retain(|group| !group.is_empty() && selection.contains(group));
         groups.sort_unstable();
         groups.dedup();

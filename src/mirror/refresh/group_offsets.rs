@@ -49,7 +49,7 @@ impl GroupRefresher<'_> {
     /// Reads the offsets of all selected groups, and copies the configs of groups.
     pub(super) async fn read_offsets(&mut self) -> Result<GroupOffsets, Problem> {
         let context = self.context;
-        let selection = &context.config().expect("there is a source").groups;
+        let selection = &context.source_config().groups;
         let mut offsets = GroupOffsets::new(context);
         let listed = self.source.cluster().await?.list_available_groups().await;
         let (listed, completeness) = listed.map_err(listing_failed)?;

@@ -156,31 +156,23 @@ impl<'a> GroupRefresher<'a> {
     /// The followed topics, except those that a missing right keeps from being copied. They would
     /// hold up the offsets of all others for good.
     fn readable_topics(&self) -> Vec<TopicName> {
-        let is_denied = |problem: &Problem| problem.cause == Cause::Authorization;
         let status = self.context.status.borrow();
         let followed = status.topics.iter().filter(|(_, topic)| {
+            let mut problems = topic.partitions.iter().flat_map(|partition| &partition.problem);
             topic.following.is_some()
-                && !topic
-                    .partitions
-                    .iter()
-                    .filter_map(|partition| partition.problem.as_ref())
-                    .any(is_denied)
+                && problems.all(|problem| problem.cause != Cause::Authorization)
         });
         followed.map(|(name, _)| name.clone()).collect()
     }
 
     async fn apply_gated_offsets(&mut self) -> Result<(), Problem> {
-        let destination = &self.context.destination;
+        let context = self.context;
         let topics = self.readable_topics();
         let Some(gated) = &mut self.gated else { return Ok(()) };
-        let image = destination.image();
+        let image = context.destination.image();
         gated.unreached.retain(|name, offset| {
-            let is_waited_for = topics.binary_search(&name.topic).is_ok();
-            let log = image
-                .topic(name.topic.as_str())
-                .map(|topic| destination.log(topic.id, name.partition));
-            is_waited_for
-                && !log.is_some_and(|log| log.is_ok_and(|log| log.offsets().end >= *offset))
+            let is_reached = context.log_end(&image, name).is_some_and(|end| end >= *offset);
+            topics.binary_search(&name.topic).is_ok() && !is_reached
         });
         match self.gated.take_if(|gated| gated.unreached.is_empty()) {
             Some(gated) => self.apply_offsets(&gated.offsets, &topics).await.map(drop),
@@ -204,8 +196,8 @@ impl<'a> GroupRefresher<'a> {
         let topics = Arc::new(topics.collect::<HashSet<_>>());
         let mut problem = all.problem.clone();
         let mut in_use = Vec::new();
-        let consumers = all.consumers.iter().filter(|_| !topics.is_empty());
-        let copies = consumers.map(|(group, offsets)| {
+        let consumers = if topics.is_empty() { &[][..] } else { &all.consumers };
+        let copies = consumers.iter().map(|(group, offsets)| {
             let offsets = offsets.iter().filter(|offset| topics.contains(&offset.topic));
             let offsets = offsets.filter_map(|offset| self.clamp(&image, offset)).collect();
             let copied = destination.copy_offsets(group, Arc::clone(&topics), offsets);

@@ -95,21 +95,20 @@ impl Refresher<'_> {
         let context = self.context;
         let image = context.destination.image();
         let mut ids = BTreeMap::new();
-        {
-            let status = context.status.borrow();
-            for (name, source) in &status.topics {
-                let Some(stored) = image.mirror_state(name) else { continue };
-                let is_news = match stored.source_topic_id {
-                    Some(id) => id.is_zero() && !source.id.is_zero(),
-                    None => source.id.is_zero(),
-                };
-                let is_mirrored = stored.state == MirrorState::Mirroring
-                    && Some(&stored.source_cluster_id) == status.source_cluster_id.as_ref();
-                if is_news && is_mirrored {
-                    ids.insert(name.clone(), source.id);
-                }
+        let status = context.status.borrow();
+        for (name, source) in &status.topics {
+            let Some(stored) = image.mirror_state(name) else { continue };
+            let is_news = match stored.source_topic_id {
+                Some(id) => id.is_zero() && !source.id.is_zero(),
+                None => source.id.is_zero(),
+            };
+            let is_mirrored = stored.state == MirrorState::Mirroring
+                && Some(&stored.source_cluster_id) == status.source_cluster_id.as_ref();
+            if is_news && is_mirrored {
+                ids.insert(name.clone(), source.id);
             }
         }
+        drop(status);
         if ids.is_empty() {
             return Ok(());
         }
@@ -324,10 +323,7 @@ fn check_topic(topic: &TopicDescription) -> Result<(), Problem> {
     }) {
         return Ok(());
     }
-    Err(Problem::other(format!(
-        "the source failed: topic {} has impossible partitions",
-        topic.name
-    )))
+    Err(Problem::source_failed(format!("topic {} has impossible partitions", topic.name)))
 }
 
 fn updated(known: Option<SourceTopic>, described: &TopicDescription) -> SourceTopic {
@@ -338,7 +334,7 @@ fn updated(known: Option<SourceTopic>, described: &TopicDescription) -> SourceTo
         partition.leader = described.leader;
         partition.leader_epoch = LeaderEpoch::new(described.leader_epoch.max(-1));
         if described.leader < 0 {
-            partition.fail(Problem::new(Cause::Unreachable, "it has no leader at the source"));
+            partition.fail(Problem::no_leader());
         }
     }
     topic

@@ -78,14 +78,13 @@ impl Refresher<'_> {
                 ))),
             };
         }
-        // Until `start`, this may be a primary whose ACLs are the newer ones.
-        let acls = acls.map(|acls| acls.filter(|_| self.context.is_discovering()));
         let copied = acls.and_then(|acls| match acls {
-            Some(acls) => {
+            // Until `start`, this may be a primary whose ACLs are the newer ones.
+            Some(acls) if self.context.is_discovering() => {
                 let acls = self.protect_failed_topics(acls);
                 Ok(self.context.destination.replace_copied_acls(&acls)?)
             }
-            None => Ok(()),
+            Some(_) | None => Ok(()),
         });
         let copied = copied.map_err(|problem| problem.during("cannot copy the ACLs"));
         Ok(self.context.status.borrow_mut().settle(Part::Acls, copied))

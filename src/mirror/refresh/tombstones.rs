@@ -24,7 +24,7 @@ impl Refresher<'_> {
         described: &mut HashMap<TopicName, Overrides>,
     ) -> Result<(), Problem> {
         let context = self.context;
-        let excluded = &context.config().expect("there is a source").excluded_configs;
+        let excluded = &context.source_config().excluded_configs;
         let defaults = context.destination.configs();
         for (name, new) in described {
             let old = context.destination.image().overrides(&ConfigResource::Topic(name.clone()));
@@ -79,7 +79,7 @@ fn furthest_behind(context: &Context, name: &TopicName) -> Option<CatchUp> {
     let partitions = indexes(local.partitions.len()).zip(&status.topics.get(name)?.partitions);
     let behind = partitions.filter(|(index, source)| {
         let Ok(log) = context.destination.log(local.id, *index) else { return true };
-        let source_end = source.high_watermark.filter(|_| source.is_current);
+        let source_end = if source.is_current { source.high_watermark } else { None };
         !log.offsets().is_empty() && source_end.is_none_or(|end| log.offsets().end < end)
     });
     behind.map(|(_, source)| source.catch_up.at.max(stored.caught_up_at)).min().map(CatchUp::as_of)

@@ -11,9 +11,9 @@ use highwater_metadata::ConfigResource;
 use highwater_observe::{info, warn};
 use highwater_types::{Offset, TopicName};
 
-use super::Refresher;
 use super::configs::{self, CopiedConfigs};
 use super::source::Entries;
+use super::{Refresher, is_copy_of};
 use crate::context::Context;
 use crate::patterns::Patterns;
 use crate::problem::Problem;
@@ -100,13 +100,10 @@ impl Refresher<'_> {
         let new =
             listed.filter(|(name, _)| image.topic(name.as_str()).is_none() && may_create(name));
         let mirrored = status.topics.iter().filter(|(name, source)| {
-            let is_same = |local: &std::sync::Arc<highwater_metadata::Topic>| {
-                super::leaders::is_copy_of(&image, local, source.id, source.partitions.len())
-            };
-            image.topic(name.as_str()).is_some_and(is_same)
-                && image
-                    .mirror_state(name)
-                    .is_some_and(|stored| stored.state == MirrorState::Mirroring)
+            let Some(local) = image.topic(name.as_str()) else { return false };
+            is_copy_of(&image, local, source.id, source.partitions.len())
+                && image.mirror_state(name).map(|stored| stored.state)
+                    == Some(MirrorState::Mirroring)
         });
         let mut existing: Vec<_> = mirrored.map(|(name, _)| name.clone()).collect();
         if matches!(scope, ConfigScope::InTurn) {
@@ -161,12 +158,10 @@ impl Refresher<'_> {
         let mut status = context.status.borrow_mut();
         let topics = described.iter().map(|(name, overrides)| {
             let source = &status.topics[name];
+            let configs = overrides.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
             let spec = TopicSpec {
                 partitions: source.partitions.len().min(FIRST_PARTITIONS_MAX) as i32,
-                configs: overrides
-                    .iter()
-                    .map(|(key, value)| (key.clone(), Some(value.clone())))
-                    .collect(),
+                configs: configs.collect(),
                 ..TopicSpec::with_defaults(name.as_str())
             };
             (spec, Some(source.id).filter(|id| !id.is_zero()))
@@ -176,7 +171,9 @@ impl Refresher<'_> {
         let created = context.destination.create_topics(topics.collect(), &state)?;
         for ((name, _), created) in described.iter().zip(created) {
             let created = created.map(|_| info!(topic = %name, "mirroring a new topic"));
-            if let Some(source) = status.topics.get_mut(name).filter(|_| created.is_ok()) {
+            if created.is_ok()
+                && let Some(source) = status.topics.get_mut(name)
+            {
                 source.partitions.iter_mut().for_each(|partition| partition.is_new = true);
             }
             let created =
@@ -189,7 +186,7 @@ impl Refresher<'_> {
     }
 
     fn update_topics(&self, mut described: HashMap<TopicName, Overrides>) -> Result<(), Problem> {
-        let excluded = &self.context.config().expect("there is a source").excluded_configs;
+        let excluded = &self.context.source_config().excluded_configs;
         let resources: Vec<_> = described.keys().cloned().map(ConfigResource::Topic).collect();
         Ok(self.context.destination.change_configs(&resources, |resource, overrides| {
             let ConfigResource::Topic(name) = resource else { return };
@@ -221,7 +218,7 @@ fn topic_overrides(
     entries: Entries,
     is_copy: bool,
 ) -> Result<Overrides, Problem> {
-    let excluded = &context.config().expect("there is a source").excluded_configs;
+    let excluded = &context.source_config().excluded_configs;
     let defaults = context.destination.configs();
     let entries = entries?;
     was_copied_from_here(context, &entries)?;

@@ -6,7 +6,6 @@ use highwater_config::mirror::MirroredTopic;
 use highwater_kafka_client::mirroring::Led;
 use highwater_kafka_client::{Client, OffsetAt, Route};
 use highwater_log::FOLLOWED_OFFSET_MAX;
-use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{Offset, Timestamp, TopicName, TopicPartition};
 
 use super::Source;
@@ -42,10 +41,7 @@ impl Source<'_> {
             let results: Vec<_> = match cluster.once(Route::Broker(*leader), &mut list).await {
                 Ok(results) => results.into_iter().map(|result| check(at, result?)).collect(),
                 Err(_) if *leader < 0 => {
-                    vec![
-                        Err(Problem::new(Cause::Unreachable, "it has no leader at the source"));
-                        led.len()
-                    ]
+                    vec![Err(Problem::no_leader()); led.len()]
                 }
                 Err(error) => vec![Err(error.into()); led.len()],
             };
@@ -118,6 +114,8 @@ impl Source<'_> {
 /// Only a search by time may find no offset.
 fn check(at: OffsetAt, offset: Offset) -> Result<Offset, Problem> {
     let least = if matches!(at, OffsetAt::Time(_)) { Offset::NONE } else { Offset::ZERO };
-    let impossible = || Problem::other(format!("the source failed: it lists the offset {offset}"));
-    (least..=FOLLOWED_OFFSET_MAX).contains(&offset).then_some(offset).ok_or_else(impossible)
+    if (least..=FOLLOWED_OFFSET_MAX).contains(&offset) {
+        return Ok(offset);
+    }
+    Err(Problem::source_failed(format!("it lists the offset {offset}")))
 }

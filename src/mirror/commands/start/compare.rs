@@ -278,7 +278,7 @@ async fn fetch_into(
 fn first_of(records: &[u8]) -> Result<Option<BatchIdentity>, Problem> {
     let (batches, invalid) = VerifiedBatches::verify(records);
     match (batches.first(), invalid) {
-        (None, Some(invalid)) => Err(Problem::other(format!("the source failed: {invalid}"))),
+        (None, Some(invalid)) => Err(Problem::source_failed(invalid)),
         (first, _) => Ok(first.map(|first| BatchIdentity::of(&first))),
     }
 }

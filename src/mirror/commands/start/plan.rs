@@ -64,10 +64,7 @@ pub(super) async fn plan(
         let mut has_diverged = is_replaced;
         for index in indexes(topic.partitions.len()) {
             let name = TopicPartition { topic: topic.name.clone(), partition: index };
-            let log = context
-                .destination
-                .log(topic.id, index)
-                .map_err(|error| Problem::from(error).during(&name))?;
+            let log = context.log(topic, &name)?;
             let local = log.offsets();
             let Compared { common, ends_inside_batch } = match compared.remove(&name) {
                 _ if local.end == Offset::ZERO => continue,
@@ -170,8 +167,7 @@ async fn compare(
     for topic in topics.iter().filter(|topic| !is_replaced(context, topic)) {
         for index in indexes(topic.partitions.len()) {
             let name = TopicPartition { topic: topic.name.clone(), partition: index };
-            let log = context.destination.log(topic.id, index);
-            let log = log.map_err(|error| Problem::from(error).during(&name))?;
+            let log = context.log(topic, &name)?;
             if log.offsets().end == Offset::ZERO {
                 continue;
             }
