@@ -4,9 +4,8 @@
 //! (`append`). Any error makes it wait again, so every reconnect and every new leader is checked.
 
 mod append;
-mod gaps;
-mod oversized;
 mod schedules;
+mod stalls;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,7 +19,7 @@ use highwater_observe::MirrorErrorCause as Cause;
 use highwater_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::watch;
 
-use self::gaps::Stalls;
+use self::stalls::Stalls;
 use crate::context::{Context, Failure};
 use crate::identity::BatchIdentity;
 use crate::problem::Problem;

@@ -1,11 +1,10 @@
 //! Copies what fetches do not bring. It runs at intervals, between the commands.
 //!
-//! - `source`: the connections.
+//! - `source`: the connections, and the high watermarks.
 //! - `leaders`: the source's topics and leaders, and which of them are followed.
 //! - `security`: whether this source may be mirrored at all; ACLs, users and quotas.
 //! - `topics`, `configs`: new topics, and the configs of topics.
-//! - `tombstones`: changes of configs that would hide a missed tombstone.
-//! - `watermarks`, `groups`: high watermarks, and the committed offsets that wait for them.
+//! - `groups`: the committed offsets, which wait for the high watermarks.
 //! - `group_offsets`, `group_configs`: what is read about each group.
 //!
 //! Every step is cancel safe: what it changes locally, it changes between two awaits or in one
@@ -19,9 +18,7 @@ mod groups;
 mod leaders;
 mod security;
 mod source;
-mod tombstones;
 mod topics;
-mod watermarks;
 
 use std::time::Duration;
 
@@ -31,9 +28,8 @@ use highwater_types::{LeaderEpoch, TopicName};
 pub(crate) use self::groups::GroupRefresher;
 pub(crate) use self::leaders::is_copy_of;
 pub(crate) use self::security::AclChanges;
-pub(crate) use self::source::Source;
+pub(crate) use self::source::{Listed, Source};
 pub(crate) use self::topics::ConfigScope;
-pub(crate) use self::watermarks::Listed;
 use crate::context::Context;
 use crate::problem::Problem;
 use crate::status::Part;

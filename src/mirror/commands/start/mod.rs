@@ -2,7 +2,6 @@
 
 mod compare;
 mod plan;
-mod selection;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,8 +13,7 @@ use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_observe::{info, warn};
 use highwater_types::{LeaderEpoch, Timestamp, TopicName, TopicPartition};
 
-use self::plan::{Plan, Truncation, plan, removed, rewound};
-use self::selection::select;
+use self::plan::{Plan, Truncation, plan, removed, rewound, select};
 use super::promote::{first_own_epoch, log_ends, logs_of, raise_epoch_min, skip_schema_ids};
 use super::{REASONS_MAX, Refusal, abridged, describe, unless_cancelled};
 use crate::context::Context;

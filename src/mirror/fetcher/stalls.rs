@@ -1,9 +1,12 @@
-//! Follows a log whose last batch compaction has removed, as that of Redpanda and of Kafka before
-//! 3.9.2 can (KAFKA-17076). A fetch below its high watermark then returns no record.
+//! Finds out why a partition does not advance, by fetching it alone.
 //!
-//! So does one that waits for a tiered segment, and skipping that would lose records. Therefore
-//! only a compacted topic has gaps, which Kafka does not tier, and only if a fetch of the partition
-//! alone confirms it.
+//! Compaction may have removed the last batch of its log, as that of Redpanda and of Kafka before
+//! 3.9.2 can (KAFKA-17076). A fetch below its high watermark then returns no record. So does one
+//! that waits for a tiered segment, and skipping that would lose records. Therefore only a
+//! compacted topic has gaps, which Kafka does not tier, and only if a probe confirms it.
+//!
+//! Or its next batch exceeds the memory for a response. A broker returns such a batch whatever the
+//! limits of the fetch, so it would hold up all partitions of the session.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +22,8 @@ use crate::problem::Problem;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Each probe of a gap holds up the fetches for [`WAIT_MAX`].
 const PROBES_MAX: usize = 8;
+/// Only a restart with more memory or the source's retention helps with an oversized batch.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
@@ -105,6 +110,38 @@ impl Fetcher<'_> {
         self.cursor(name).expected = None;
         self.session.set(name, Position { offset: end, last_epoch: LeaderEpoch::NONE, ..position });
         self.with_status(name, |partition| partition.is_verified = true);
+        Ok(())
+    }
+
+    /// Fetches the next batch of each suspect that has joined the session, alone. One that is too
+    /// large leaves the session again.
+    pub(super) async fn probe_suspects(&mut self) -> Result<(), Problem> {
+        self.suspects.retain(|name| self.cursors.contains_key(name));
+        let mut connection = None;
+        for name in self.suspects.clone() {
+            let Some(position) = self.session.position(&name) else { continue };
+            let next = self.cursors[&name].expected.map(|last| last.origin.last_offset.plus(1));
+            let position = Position { offset: next.unwrap_or(position.offset), ..position };
+            let probe = [(name.clone(), position)];
+            let limits = FetchLimits::one_batch(self.includes_delayed);
+            let mut client = match connection.take() {
+                Some(client) => client,
+                None => self.connect().await?,
+            };
+            match client.fetch_each(probe.chunks(1), limits, |_, _| ()).await {
+                Ok(()) => {
+                    self.suspects.remove(&name);
+                    connection = Some(client);
+                }
+                Err(error) if error.is_oversized() => {
+                    self.session.remove(&name);
+                    self.waiting.insert(name.clone(), self.context.monotonic() + RETRY_INTERVAL);
+                    let problem = Problem::other(error).during("its next batch is too large");
+                    self.with_status(&name, |partition| partition.fail(problem));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
         Ok(())
     }
 }
