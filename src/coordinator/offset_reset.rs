@@ -1,7 +1,5 @@
 //! Computes the new offset of a partition in an offset reset. This module does no I/O.
 
-use std::fmt;
-
 use highwater_types::{Offset, PartitionIndex};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,29 +36,18 @@ pub struct PlannedReset {
 }
 
 /// Why the new offset differs from the requested one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Warning {
-    /// The requested offset is below the log start offset, which is used instead.
+    /// The log start offset is used instead.
+    #[error("{0} is below the log start offset")]
     BelowLogStart(i64),
-    /// The requested offset is beyond the end offset, which is used instead.
+    /// The end offset is used instead.
+    #[error("{0} is beyond the end offset")]
     BeyondEnd(i64),
-    /// No record is at or after the requested time; the end offset is used.
+    #[error("no record at or after that time; using the end offset")]
     NoRecordSince,
-    /// The group has no committed offset; the end offset is used.
+    #[error("no committed offset; using the end offset")]
     NoCommittedOffset,
-}
-
-impl fmt::Display for Warning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::BelowLogStart(offset) => write!(f, "{offset} is below the log start offset"),
-            Self::BeyondEnd(offset) => write!(f, "{offset} is beyond the end offset"),
-            Self::NoRecordSince => {
-                f.write_str("no record at or after that time; using the end offset")
-            }
-            Self::NoCommittedOffset => f.write_str("no committed offset; using the end offset"),
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,10 +6,6 @@ use highwater_config::{Layers, trim_value};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_types::BrokerId;
 
-/// The interval at which subscribed regular expressions are resolved again even if no topic has
-/// changed (Kafka's internal `group.consumer.regex.refresh.interval.ms`).
-const REGEX_REFRESH_INTERVAL_MS: i32 = 600_000;
-
 /// The setting that keeps groups from skipping records for want of a committed offset.
 pub const PROTECT_POSITIONS: &str = "highwater.group.protect.positions";
 
@@ -41,7 +37,6 @@ pub struct GroupSettings {
     pub consumer_assignment_interval_ms: i32,
     pub consumer_min_assignment_interval_ms: i32,
     pub consumer_max_assignment_interval_ms: i32,
-    pub consumer_regex_refresh_interval_ms: i32,
     pub consumer_migration: Migration,
 }
 
@@ -85,7 +80,6 @@ impl GroupSettings {
             consumer_assignment_interval_ms: consumer("assignment.interval.ms"),
             consumer_min_assignment_interval_ms: consumer("min.assignment.interval.ms"),
             consumer_max_assignment_interval_ms: consumer("max.assignment.interval.ms"),
-            consumer_regex_refresh_interval_ms: REGEX_REFRESH_INTERVAL_MS,
             consumer_migration: migration(layers),
         }
     }
@@ -162,7 +156,6 @@ impl Default for GroupSettings {
             consumer_assignment_interval_ms: 1_000,
             consumer_min_assignment_interval_ms: 0,
             consumer_max_assignment_interval_ms: 15_000,
-            consumer_regex_refresh_interval_ms: REGEX_REFRESH_INTERVAL_MS,
             consumer_migration: Migration::Bidirectional,
         }
     }

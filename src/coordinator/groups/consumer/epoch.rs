@@ -42,7 +42,7 @@ pub(super) fn refresh(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &Gro
         let group = id.clone();
         turn.write(GroupRecord::ConsumerGroupPartitions { group, is_tombstone: true });
     }
-    soft_state(shard, id).refresh_metadata = false;
+    soft_state(shard, id).is_hash_current = true;
 }
 
 /// Matches regular expressions against the current topics and writes the results. Returns true if
@@ -128,7 +128,7 @@ pub(crate) fn image_changed(shard: &mut GroupShard, turn: &GroupTurn<'_>) {
         if let HardGroup::Consumer(group) = group
             && is_affected(group, &before, &turn.image.topics)
         {
-            soft_state(shard, id).refresh_metadata = true;
+            soft_state(shard, id).is_hash_current = false;
         }
     }
 }

@@ -63,18 +63,11 @@ struct Subscribers {
     by_pattern: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ConsumerSoftState {
-    /// True if subscribed topics may have changed, so the next heartbeat must recompute the
-    /// metadata hash.
-    pub(crate) refresh_metadata: bool,
-}
-
-impl Default for ConsumerSoftState {
-    /// Topics may have changed before the shard was loaded.
-    fn default() -> Self {
-        Self { refresh_metadata: true }
-    }
+    /// False if subscribed topics may have changed, even before the shard was loaded. The next
+    /// heartbeat then recomputes the metadata hash.
+    pub(crate) is_hash_current: bool,
 }
 
 impl ConsumerGroup {

@@ -52,7 +52,8 @@ wire_structs! {
 
     /// Type 6.
     struct TargetAssignmentValue {
-        assignment_epoch: i32,
+        /// Starts where the group epoch does.
+        assignment_epoch: i32 = 1,
     } tagged {
         /// When the assignment was computed; 0 if unknown, as in records of Kafka before 4.3.
         0 => assignment_timestamp: Timestamp,
@@ -107,7 +108,7 @@ impl RecordValue for RegularExpressionValue {}
 
 impl TargetAssignmentValue {
     /// Without a timestamp, the assignment interval does not delay the next assignment.
-    pub(crate) const fn untimed(assignment_epoch: i32) -> Self {
+    pub(crate) fn untimed(assignment_epoch: i32) -> Self {
         Self { assignment_epoch, assignment_timestamp: Timestamp::new(0) }
     }
 

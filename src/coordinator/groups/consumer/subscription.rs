@@ -14,6 +14,9 @@ use crate::{GroupId, InstanceId, MemberId};
 
 /// The minimum interval between two refreshes of a group's regular expressions.
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
+/// The interval at which they are resolved again even if no topic has changed (Kafka's internal
+/// `group.consumer.regex.refresh.interval.ms`).
+const PATTERN_REFRESH_MAX_MS: i64 = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubscriptionChange {
@@ -148,7 +151,7 @@ fn refresh_if_due(shard: &mut GroupShard, turn: &mut GroupTurn<'_>, id: &GroupId
     let is_due = group.is_some_and(|group| are_patterns_due(shard, group, turn.now.wall));
     if is_due && resolve_all_patterns(shard, turn, id) {
         epoch::refresh(shard, turn, id, Bump::Always);
-    } else if soft_state(shard, id).refresh_metadata {
+    } else if !soft_state(shard, id).is_hash_current {
         epoch::refresh(shard, turn, id, Bump::IfTopicsChanged);
     }
 }
@@ -168,10 +171,9 @@ fn are_patterns_due(shard: &GroupShard, group: &ConsumerGroup, now: Timestamp) -
     if group.patterns().len() == 0 || now.get() <= last_ms.saturating_add(PATTERN_REFRESH_MIN_MS) {
         return false;
     }
-    let interval_ms = i64::from(shard.settings.consumer_regex_refresh_interval_ms);
     group.patterns().len() != group.resolved_patterns.len()
         || last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
-        || now.get() > last_ms.saturating_add(interval_ms)
+        || now.get() > last_ms.saturating_add(PATTERN_REFRESH_MAX_MS)
 }
 
 /// The assignor for the next target assignment.

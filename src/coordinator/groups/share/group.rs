@@ -29,10 +29,6 @@ const ENTRY_BYTES: usize = 260;
 /// One subscribed topic of a member, excluding its name.
 pub(super) const TOPIC_BYTES: usize = size_of::<TopicName>() + 24;
 
-/// Epoch 0 means "joining" to a member, so a new group starts above it.
-pub(super) const FIRST_EPOCH: ShareEpochValue = ShareEpochValue { epoch: 1, metadata_hash: 0 };
-const FIRST_TARGET_EPOCH: TargetAssignmentValue = TargetAssignmentValue::untimed(1);
-
 /// The share groups of one shard: the result of replaying its records.
 #[derive(Debug, Default)]
 pub struct ShareGroupsHard {
@@ -42,7 +38,7 @@ pub struct ShareGroupsHard {
     pub(super) topics: TopicCounts,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ShareGroup {
     pub(super) metadata: ShareEpochValue,
     pub(super) target_epoch: TargetAssignmentValue,
@@ -127,7 +123,7 @@ impl ShareGroupsHard {
                 | E::StatePartitions(None)
         );
         if !is_tombstone && !self.groups.contains_key(id) {
-            self.groups.insert(id.clone(), Box::new(ShareGroup::new()));
+            self.groups.insert(id.clone(), Box::default());
             self.bytes += GROUP_BYTES + id.as_str().len();
             self.has_records = true;
         }
@@ -151,18 +147,6 @@ impl ShareGroupsHard {
 }
 
 impl ShareGroup {
-    fn new() -> Self {
-        Self {
-            metadata: FIRST_EPOCH,
-            target_epoch: FIRST_TARGET_EPOCH,
-            members: BTreeMap::new(),
-            targets: BTreeMap::new(),
-            current: BTreeMap::new(),
-            partitions: StatePartitions::default(),
-            member_bytes: 0,
-        }
-    }
-
     pub(super) fn state(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
@@ -203,9 +187,9 @@ impl ShareGroup {
             ShareGroupEntry::Member(id, value) => {
                 put(&mut self.members, id, value.clone(), total, subscription_bytes);
             }
-            ShareGroupEntry::Epoch(value) => self.metadata = value.unwrap_or(FIRST_EPOCH),
+            ShareGroupEntry::Epoch(value) => self.metadata = value.unwrap_or_default(),
             ShareGroupEntry::TargetEpoch(value) => {
-                self.target_epoch = value.clone().unwrap_or(FIRST_TARGET_EPOCH);
+                self.target_epoch = value.clone().unwrap_or_default();
             }
             ShareGroupEntry::Target(id, value) => {
                 let topics = value.as_ref().map(|value| value.topic_partitions.as_slice());

@@ -15,8 +15,7 @@ use highwater_types::{TopicId, Uuid};
 use super::commands::{
     Administration, ShareGroupError, ShareGroupReply, StateChange, StateChanges,
 };
-use super::group::FIRST_EPOCH;
-use super::records::ShareGroupEntry;
+use super::records::{ShareEpochValue, ShareGroupEntry};
 use super::state_partitions::{self, StatePartitions, partitions_of};
 use super::{ShareGroups, write};
 use crate::GroupId;
@@ -169,7 +168,7 @@ fn start(
 ) {
     assert!(queue.running.is_none(), "a group runs one operation at a time");
     let operation = turn.new_id();
-    let state_epoch = turn.share_group(id).map_or(FIRST_EPOCH, |group| group.metadata).epoch;
+    let state_epoch = turn.share_group(id).map(|group| group.metadata).unwrap_or_default().epoch;
     let changes = StateChanges { group: id.clone(), operation, state_epoch, changes };
     turn.emit(GroupEffect::ChangeShareState(changes));
     queue.running = Some(Running { operation, purpose });
@@ -197,7 +196,7 @@ fn begin(
                 return Err(ShareGroupError::StateUnavailable);
             }
             if known.is_err() && !offsets.is_empty() {
-                write(turn, id, ShareGroupEntry::Epoch(Some(FIRST_EPOCH)));
+                write(turn, id, ShareGroupEntry::Epoch(Some(ShareEpochValue::default())));
             }
             let reset = offsets.iter().map(|(at, _)| *at);
             state_partitions::update(turn, id, |partitions| partitions.initializing.extend(reset));

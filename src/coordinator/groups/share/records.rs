@@ -48,7 +48,8 @@ wire_structs! {
     /// Type 11.
     #[derive(Copy)]
     struct ShareEpochValue {
-        epoch: i32,
+        /// Epoch 0 means "joining" to a member, so a new group starts above it.
+        epoch: i32 = 1,
         /// The hash of the subscribed topics.
         metadata_hash: i64,
     }

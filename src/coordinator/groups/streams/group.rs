@@ -131,7 +131,7 @@ pub struct Member {
     pub(crate) current: Assignment,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct StreamsGroup {
     pub(crate) metadata: StreamsEpochValue,
     pub(crate) target_epoch: TargetAssignmentValue,
@@ -147,26 +147,6 @@ pub(crate) struct StreamsGroup {
     stable_members: BTreeMap<i32, usize>,
     topology_bytes: usize,
     member_bytes: usize,
-}
-
-const INITIAL_TARGET: TargetAssignmentValue = TargetAssignmentValue::untimed(1);
-
-impl Default for StreamsGroup {
-    fn default() -> Self {
-        Self {
-            metadata: StreamsEpochValue::default(),
-            target_epoch: INITIAL_TARGET,
-            topology: None,
-            members: BTreeMap::new(),
-            targets: BTreeMap::new(),
-            consumers: HashMap::new(),
-            static_members: HashMap::new(),
-            holders: HashMap::new(),
-            stable_members: BTreeMap::new(),
-            topology_bytes: 0,
-            member_bytes: 0,
-        }
-    }
 }
 
 impl StreamsGroup {
@@ -220,7 +200,7 @@ impl StreamsGroup {
         use StreamsEntry as E;
         match entry {
             E::Epoch(value) => self.metadata = value.clone().unwrap_or_default(),
-            E::TargetEpoch(value) => self.target_epoch = value.clone().unwrap_or(INITIAL_TARGET),
+            E::TargetEpoch(value) => self.target_epoch = value.clone().unwrap_or_default(),
             E::Topology(value) => self.set_topology(value.as_ref()),
             E::Target(id, value) => {
                 let tasks =
