@@ -36,7 +36,7 @@ pub struct MirrorConfig {
     pub(crate) excluded_configs: Patterns,
     pub(crate) copies_acls: bool,
     /// The keys of the file that have no effect, as far as they may be shown.
-    pub(crate) unused_keys: Vec<String>,
+    pub unused_keys: Vec<String>,
 }
 
 type Properties = BTreeMap<String, String>;
@@ -48,7 +48,7 @@ impl MirrorConfig {
         Self::parse(read_properties(&bytes.ok_or("no such file")?)?)
     }
 
-    fn parse(mut properties: Properties) -> Result<Self, String> {
+    pub fn parse(mut properties: Properties) -> Result<Self, String> {
         let variables = env::variables();
         merge_client_synonyms(&mut properties)?;
         resolve_client_placeholders(&mut properties, &variables)?;
@@ -79,7 +79,7 @@ impl MirrorConfig {
     }
 
     /// The schemas come with any topic, since a registry without them would issue their ids again.
-    pub(crate) fn selects_topic(&self, name: &str) -> bool {
+    pub fn selects_topic(&self, name: &str) -> bool {
         if name == SCHEMAS_TOPIC && !self.topics.include.is_empty() {
             return !self.topics.exclude.matches(name);
         }
@@ -87,7 +87,7 @@ impl MirrorConfig {
     }
 }
 
-fn read_properties(bytes: &[u8]) -> Result<Properties, String> {
+pub fn read_properties(bytes: &[u8]) -> Result<Properties, String> {
     let mut properties = Properties::new();
     for entry in parse_properties(bytes).map_err(|error| error.to_string())? {
         let Property { key, mut value, literal, line } = entry;
@@ -181,73 +181,4 @@ fn is_selection(key: &str) -> bool {
     PREFIXES.iter().any(|prefix| key.starts_with(prefix))
         || SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
         || WORDS.iter().any(|word| key.contains(word))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(lines: &[(&str, &str)]) -> Result<MirrorConfig, String> {
-        let lines = [("bootstrap.servers", "source:9092")].iter().chain(lines);
-        MirrorConfig::parse(lines.map(|&(key, value)| (key.into(), value.into())).collect())
-    }
-
-    #[test]
-    fn internal_topics_are_never_selected() {
-        let default = parse(&[]).unwrap();
-        assert!(default.selects_topic("_schemas") && default.selects_topic("__own"));
-        assert!(!default.selects_topic("__remote_log_metadata"));
-        let all = parse(&[("topics.exclude", "")]).unwrap();
-        assert!(all.selects_topic("__own") && !all.selects_topic("__consumer_offsets"));
-    }
-
-    #[test]
-    fn a_pattern_means_the_same_with_single_and_with_double_backslashes() {
-        let single = r"topics.include=prod\..*
-            topics.exclude=.*sec\w+";
-        for lines in [single.to_owned(), single.replace('\\', r"\\")] {
-            let file = format!("bootstrap.servers=source:9092\n{lines}");
-            let config = MirrorConfig::parse(read_properties(file.as_bytes()).unwrap()).unwrap();
-            let names = ["prod.orders", "products", "prod.secret"];
-            assert_eq!(names.map(|name| config.selects_topic(name)), [true, false, false]);
-        }
-        let error = read_properties(br"groups.exclude=a\\.\d").unwrap_err();
-        assert!(error.starts_with("line 1: groups.exclude"), "{error}");
-    }
-
-    #[test]
-    fn the_properties_of_clients_are_tolerated() {
-        for key in ["exclude.internal.topics", "topic.metadata.refresh.interval.ms", "group.id"] {
-            assert_eq!(parse(&[(key, "1")]).unwrap().unused_keys, [key]);
-        }
-    }
-
-    #[test]
-    fn a_mistake_names_its_key() {
-        for line in [
-            ("bootstrap.servers", " "),
-            ("metadata.broker.list", "other:9092"),
-            ("topics.include", "*"),
-            ("topics.exclude", "\"pii\""),
-            ("groups.exclude", "test # not needed"),
-            ("topics.exclude", "pii;pay"),
-            ("topics.exclude", "pii pay"),
-            ("topics.exclude", "pay,"),
-            ("groups.include", "one ; two"),
-            ("topic.include", "orders"),
-            ("group.exclude", "test"),
-            ("TOPICS_EXCLUDE", "test"),
-            ("exclude.topics", "test"),
-            ("old->new.topics", "orders"),
-            ("old.topics", "orders"),
-            ("whitelist", "orders"),
-            ("topics.blacklist", "pii"),
-            ("topic.blacklist", "pii"),
-            ("acls.include", "orders"),
-            ("security.protocol", "TLS"),
-        ] {
-            let error = parse(&[line]).unwrap_err();
-            assert!(error.contains(line.0), "{error}");
-        }
-    }
 }

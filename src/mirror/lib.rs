@@ -38,8 +38,11 @@ use highwater_observe::error;
 use tokio::sync::mpsc;
 
 pub use self::commands::copy::{CopyFrom, CopyProgress, copy};
-pub use self::config::MirrorConfig;
+pub use self::config::{MirrorConfig, read_properties};
 use self::context::{Context, Shared};
+pub use self::patterns::Patterns;
+pub use self::refresh::translate_timestamp_difference;
+pub use self::status::CatchUp;
 
 /// A running mirror. Dropping it waits for the local operation in progress.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ pub(crate) const ALL: &str = ".*";
 pub(crate) const INTERNAL: &str = "__remote_log_metadata,__amazon_msk_.*,__redpanda[.].*";
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Patterns(RegexSet);
+pub struct Patterns(RegexSet);
 
 /// The names that match `include` and not `exclude`.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Selection {
 
 impl Patterns {
     /// Each item may be a list itself.
-    pub(crate) fn parse<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+    pub fn parse<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut anchored = Vec::new();
         for pattern in lists.into_iter().flat_map(split) {
             // Alone, so that a parenthesis cannot close the group that anchors it.
@@ -47,7 +47,7 @@ impl Patterns {
         self.0.is_empty()
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
     }
 
@@ -119,42 +119,4 @@ fn split(list: &str) -> impl Iterator<Item = &str> {
         letter == ',' && !is_in_braces
     };
     list.split(is_separator).map(str::trim).filter(|pattern| !pattern.is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use highwater_env::{Random, SeededRandom};
-
-    use super::*;
-
-    #[test]
-    fn a_pattern_matches_whole_names() {
-        let patterns = Patterns::parse(["orders|pay.*, a{1,2}", "x"]).unwrap();
-        for name in ["orders", "payments", "aa", "x"] {
-            assert!(patterns.matches(name), "{name}");
-        }
-        for name in ["orders-2", "repay", "aaa", ""] {
-            assert!(!patterns.matches(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn an_invalid_pattern_is_named() {
-        for pattern in ["*", "a)(b", "a{1000}{1000}{1000}"] {
-            assert!(Patterns::parse([pattern]).unwrap_err().contains(pattern), "{pattern}");
-        }
-    }
-
-    #[test]
-    fn arbitrary_lists_do_not_panic() {
-        let pieces = ["a", ",", "{", "}", "(", ")", "\\", "é", "9", "*", "(?x)", "#", " "];
-        let random = SeededRandom::new(44);
-        for _ in 0..2_000 {
-            let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
-            let list: String = (0..6).map(piece).collect();
-            if let Ok(patterns) = Patterns::parse([list.as_str()]) {
-                assert!(!patterns.matches("zz"), "{list}");
-            }
-        }
-    }
 }

@@ -93,7 +93,7 @@ pub(crate) struct SourcePartition {
 /// How long the local log has been behind. The source keeps a tombstone only for a time, and a
 /// record that it has deleted would otherwise stay in the copy for ever.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CatchUp {
+pub struct CatchUp {
     /// The log has everything that the source had at this time.
     pub(crate) at: Timestamp,
     /// A later time, and the high watermark then.
@@ -163,12 +163,12 @@ impl SourcePartition {
 }
 
 impl CatchUp {
-    pub(crate) fn as_of(at: Timestamp) -> Self {
+    pub fn as_of(at: Timestamp) -> Self {
         Self { at, ..Self::default() }
     }
 
     /// The source had `high_watermark` at `now`, and the log has reached `end`.
-    pub(crate) fn observe(&mut self, now: Timestamp, high_watermark: Offset, end: Offset) {
+    pub fn observe(&mut self, now: Timestamp, high_watermark: Offset, end: Offset) {
         let mut targets = [self.next, Some((now, high_watermark))].into_iter().flatten();
         if let Some((at, _)) = targets.rfind(|(_, offset)| *offset <= end) {
             *self = Self::as_of(at);
@@ -177,38 +177,11 @@ impl CatchUp {
     }
 
     /// True if the source may have removed a tombstone or a marker that the log lacks.
-    pub(crate) fn is_too_far_behind(&self, now: Timestamp, tombstone_ms: i64) -> bool {
+    pub fn is_too_far_behind(&self, now: Timestamp, tombstone_ms: i64) -> bool {
         now.get().saturating_sub(self.at.get()) > tombstone_ms
     }
 }
 
 pub(crate) fn indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
     (0..).take(count).map(PartitionIndex::new)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DAY_MS: i64 = 86_400_000;
-
-    #[test]
-    fn a_log_that_is_always_a_little_behind_has_caught_up_with_earlier_times() {
-        let mut catch_up = CatchUp::as_of(Timestamp::new(0));
-        for day in 1..5 {
-            let now = Timestamp::new(day * DAY_MS);
-            catch_up.observe(now, Offset::new(100 * day), Offset::new(100 * day - 1));
-            assert!(!catch_up.is_too_far_behind(now, DAY_MS), "{day}");
-        }
-    }
-
-    #[test]
-    fn a_log_that_does_not_reach_a_high_watermark_falls_behind() {
-        for tombstone_ms in [0, 100, DAY_MS] {
-            let mut catch_up = CatchUp::as_of(Timestamp::new(0));
-            let now = Timestamp::new(tombstone_ms + 1);
-            catch_up.observe(now, Offset::new(100), Offset::new(99));
-            assert!(catch_up.is_too_far_behind(now, tombstone_ms), "{tombstone_ms}");
-        }
-    }
 }

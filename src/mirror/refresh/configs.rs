@@ -72,7 +72,7 @@ pub(super) fn of_topic(
     Ok(copied)
 }
 
-fn translate_timestamp_difference(entries: &mut Vec<ConfigEntry>, excluded: &Patterns) {
+pub fn translate_timestamp_difference(entries: &mut Vec<ConfigEntry>, excluded: &Patterns) {
     let Some(index) = entries.iter().position(|entry| entry.name == TIMESTAMP_DIFFERENCE) else {
         return;
     };
@@ -176,34 +176,4 @@ fn furthest_behind(context: &Context, name: &TopicName) -> Option<CatchUp> {
         !log.offsets().is_empty() && source_end.is_none_or(|end| log.offsets().end < end)
     });
     behind.map(|(_, source)| source.catch_up.at.max(stored.caught_up_at)).min().map(CatchUp::as_of)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const UNLIMITED: &str = "9223372036854775807";
-
-    fn entry((name, value): (&str, &str)) -> ConfigEntry {
-        ConfigEntry {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-            source: ConfigSource::Default,
-            read_only: false,
-            sensitive: false,
-            synonyms: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn the_timestamp_difference_applies_to_each_limit_that_is_not_set() {
-        let [after, before] = TIMESTAMP_LIMITS;
-        let of_kafka_3_5 = vec![(TIMESTAMP_DIFFERENCE, UNLIMITED)];
-        let of_kafka_3_9 = vec![(after, "1"), (before, UNLIMITED), (TIMESTAMP_DIFFERENCE, "2")];
-        for (configs, expected) in [(of_kafka_3_5, [UNLIMITED; 2]), (of_kafka_3_9, ["1", "2"])] {
-            let mut entries: Vec<_> = configs.into_iter().map(entry).collect();
-            translate_timestamp_difference(&mut entries, &Patterns::parse([""]).unwrap());
-            assert_eq!(entries, [(after, expected[0]), (before, expected[1])].map(entry));
-        }
-    }
 }

@@ -25,6 +25,7 @@ use std::time::Duration;
 use highwater_env::BytePermit;
 use highwater_types::{LeaderEpoch, TopicName};
 
+pub use self::configs::translate_timestamp_difference;
 pub(crate) use self::groups::GroupRefresher;
 pub(crate) use self::leaders::is_copy_of;
 pub(crate) use self::security::AclChanges;

@@ -14,6 +14,7 @@ mod node;
 mod omissions;
 mod records;
 mod requests;
+mod rules;
 #[cfg(feature = "gateway")]
 mod schemas;
 mod security;
