@@ -40,6 +40,14 @@ impl PeerError {
         Self::Malformed,
     ];
 
+    /// False if the request has had no effect, so that any request may be sent again.
+    pub fn may_have_run(self) -> bool {
+        match self {
+            Self::NotLive | Self::Overloaded | Self::Unsupported => false,
+            Self::Unreachable | Self::TimedOut | Self::TooLarge | Self::Malformed => true,
+        }
+    }
+
     pub(super) fn code(self) -> i16 {
         self as i16
     }

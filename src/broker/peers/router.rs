@@ -45,6 +45,11 @@ impl PartitionRef {
     pub fn new(topic_id: TopicId, index: PartitionIndex) -> Self {
         Self { topic_id, index }
     }
+
+    /// `None` if the partition does not exist.
+    pub fn state(self, image: &Image) -> Option<&PartitionState> {
+        image.topic_by_id(self.topic_id)?.partition(self.index)
+    }
 }
 
 /// The partitions and coordinator shards that a caller can use.
@@ -100,6 +105,15 @@ impl Router {
     pub fn remote_leader(&self, state: &PartitionState) -> Option<BrokerId> {
         let is_remote = state.leader != self.node_id && state.leader != NO_LEADER;
         (is_remote && self.peers.is_some()).then_some(state.leader)
+    }
+
+    /// As [`by_leader`], for the leaders that are other brokers which can be called.
+    pub fn by_remote_leader<I, C: Default + Extend<I>>(
+        &self,
+        image: &Image,
+        items: impl Iterator<Item = (PartitionRef, I)>,
+    ) -> BTreeMap<BrokerId, C> {
+        group(items, |partition| self.remote_leader(partition.state(image)?))
     }
 
     /// False for a broker that has lost its lease or its link, which precedes its fencing.
@@ -159,15 +173,15 @@ impl Router {
         F: Fn(Vec<I>) -> R,
     {
         let mut results: Vec<_> = items.iter().map(|_| Err(LeaderCallError::NoLeader)).collect();
-        let mut by_leader: BTreeMap<BrokerId, (Vec<usize>, Vec<I>)> = BTreeMap::new();
-        for (position, (partition, item)) in items.into_iter().enumerate() {
-            if let Some(leader) = leader_of(image, partition) {
-                by_leader.entry(leader).or_default().extend([(position, item)]);
-            }
-        }
-        let mut called = Vec::with_capacity(by_leader.len());
-        let mut calls = Vec::with_capacity(by_leader.len());
-        for (leader, (positions, items)) in by_leader {
+        let numbered = items
+            .into_iter()
+            .enumerate()
+            .map(|(position, (partition, item))| (partition, (position, item)));
+        let leaders: BTreeMap<_, (Vec<usize>, Vec<I>)> =
+            group(numbered, |partition| leader_of(image, partition));
+        let mut called = Vec::with_capacity(leaders.len());
+        let mut calls = Vec::with_capacity(leaders.len());
+        for (leader, (positions, items)) in leaders {
             called.push((leader, positions));
             calls.push(self.call(leader, request(items)));
         }
@@ -212,8 +226,31 @@ impl Router {
 
 /// Returns `None` if the partition has no leader, or does not exist.
 pub fn leader_of(image: &Image, partition: PartitionRef) -> Option<BrokerId> {
-    let state = image.topic_by_id(partition.topic_id)?.partition(partition.index)?;
+    let state = partition.state(image)?;
     (state.leader != NO_LEADER).then_some(state.leader)
+}
+
+/// Groups items by the leader of their partition, which may be [`NO_LEADER`]. The key is `None` for
+/// the partitions that do not exist.
+pub fn by_leader<I>(
+    image: &Image,
+    items: impl Iterator<Item = (PartitionRef, I)>,
+) -> BTreeMap<Option<BrokerId>, Vec<I>> {
+    group(items, |partition| Some(partition.state(image).map(|state| state.leader)))
+}
+
+/// Leaves out the items whose partition has no key.
+fn group<K: Ord, I, C: Default + Extend<I>>(
+    items: impl Iterator<Item = (PartitionRef, I)>,
+    key_of: impl Fn(PartitionRef) -> Option<K>,
+) -> BTreeMap<K, C> {
+    let mut groups = BTreeMap::<K, C>::new();
+    for (partition, item) in items {
+        if let Some(key) = key_of(partition) {
+            groups.entry(key).or_default().extend([item]);
+        }
+    }
+    groups
 }
 
 /// True if bytes from a peer are one intact batch of records without a producer, as a broker builds

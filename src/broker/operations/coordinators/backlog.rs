@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::Lookup;
 use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::router::PartitionRef;
 use highwater_env::{BoxFuture, Clock, Step, SystemClock, off_thread};
 use highwater_metadata::{Image, Topic};
 use highwater_observe::debug;
@@ -85,14 +86,8 @@ impl Coordinators {
         image: &Image,
         positions: impl Iterator<Item = Position>,
     ) -> BoxFuture<RemoteBacklogs> {
-        let mut leaders = BTreeMap::<_, BTreeSet<_>>::new();
-        for position in positions {
-            let topic = image.topic_by_id(position.topic);
-            let state = topic.and_then(|topic| topic.partition(position.index));
-            if let Some(leader) = state.and_then(|state| self.router.remote_leader(state)) {
-                leaders.entry(leader).or_default().insert(position);
-            }
-        }
+        let positions = positions.map(|at| (PartitionRef::new(at.topic, at.index), at));
+        let leaders: BTreeMap<_, BTreeSet<_>> = self.router.by_remote_leader(image, positions);
         let calls = leaders.into_iter().map(|(leader, positions)| {
             let positions: Vec<_> = positions.into_iter().take(REMOTE_POSITIONS_MAX).collect();
             let request = ReadBacklogs { positions: positions.clone() };

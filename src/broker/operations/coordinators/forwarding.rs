@@ -213,11 +213,12 @@ impl Coordinators {
         let response = self.router.call(broker, request).await.map_err(|error| {
             debug!(%error, %broker, "a request to a coordinator failed");
             match error {
-                PeerError::NotLive | PeerError::Overloaded => Failure::NotStarted,
-                PeerError::Unreachable | PeerError::TimedOut => Failure::Call(CallError::GivenUp),
+                // Another attempt would fail in the same way.
                 PeerError::Unsupported | PeerError::TooLarge | PeerError::Malformed => {
-                    Failure::Call(CallError::NotAvailable)
+                    CallError::NotAvailable.into()
                 }
+                _ if error.may_have_run() => CallError::GivenUp.into(),
+                _ => Failure::NotStarted,
             }
         })?;
         let status = usize::try_from(response.status).ok().and_then(|code| STATUSES.get(code));

@@ -8,13 +8,13 @@
 //! A group coordinator tells the leaders of a reset before it reports success. Otherwise a leader
 //! would keep the old start offset until its next write is fenced.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_peers::PeerError;
+use highwater_broker_peers::router::PartitionRef;
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
 use highwater_coordinator::share_state::{
     SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
@@ -92,17 +92,12 @@ impl Coordinators {
         &self,
         keys: impl Iterator<Item = SharePartitionKey>,
     ) -> Result<(), CoordinatorError> {
-        let image = self.metadata.image();
-        let mut requests = BTreeMap::<_, ReloadShareState>::new();
-        for key in keys {
-            let state =
-                image.topic_by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
-            if let Some(leader) = state.and_then(|state| self.router.remote_leader(state)) {
-                requests.entry(leader).or_default().keys.push(Key::from(&key));
-            }
-        }
-        let calls: Vec<_> =
-            requests.into_iter().map(|(id, request)| self.router.call(id, request)).collect();
+        let keys =
+            keys.map(|key| (PartitionRef::new(key.topic_id, key.partition), Key::from(&key)));
+        let leaders = self.router.by_remote_leader(&self.metadata.image(), keys).into_iter();
+        let calls = Vec::from_iter(
+            leaders.map(|(id, keys)| self.router.call(id, ReloadShareState { keys })),
+        );
         for call in calls {
             call.await.map_err(no_response)?;
         }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_peers::router::{PartitionRef, by_leader};
 use highwater_env::{BytePermit, Pool};
 use highwater_log::{AbortedTransaction, Isolation, Part, Slice};
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::codes::Coded;
-use super::route::{Located, Operation, Routed, Unserved, by_leader, from_ms, route, to_ms};
+use super::route::{Located, Operation, Routed, Unserved, from_ms, route, to_ms};
 use crate::fetch_sessions::{NO_SESSION, SessionError, SessionFetch};
 use crate::session::Session;
 use crate::{
@@ -95,7 +95,9 @@ async fn poll_leaders(
     limits: &Fetch,
 ) -> Routed<ReadRecords> {
     let deadline = broker.env.clock.monotonic() + limits.wait;
-    let leaders = || by_leader(broker, parts.iter().map(|(target, _)| target).enumerate());
+    let leaders = || {
+        by_leader(&broker.metadata.image(), parts.iter().map(|(target, _)| *target).zip(0_usize..))
+    };
     // The leaders share the limit, or most of what they read would be dropped.
     let bytes_max = to_i32(limits.bytes_max.div_ceil(leaders().len().max(1)));
     let is_read_committed = limits.isolation == Isolation::ReadCommitted;

@@ -4,13 +4,12 @@
 //! is sent again, after a backoff, while its partition is between leaders. A metadata change alone
 //! would not do as the signal: a new leader is named before it has opened the log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_broker_peers::router::PartitionRef;
-use highwater_broker_peers::{PeerError, PeerRequest};
+use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::router::{PartitionRef, by_leader};
 use highwater_env::Backoff;
 use highwater_observe::debug;
 use highwater_types::BrokerId;
@@ -101,7 +100,8 @@ pub(super) async fn route<O: Operation>(
     let mut pending: Vec<usize> = (0..parts.len()).collect();
     let mut backoff = BACKOFF;
     loop {
-        let leaders = by_leader(broker, pending.iter().map(|index| (*index, &parts[*index].0)));
+        let targets = pending.iter().map(|index| (parts[*index].0, *index));
+        let leaders = by_leader(&broker.metadata.image(), targets);
         let calls = leaders.iter().map(|(leader, indexes)| {
             let parts = indexes.iter().map(|index| parts[*index].clone()).collect();
             call_in_chunks(broker, *leader, &operation, parts)
@@ -129,21 +129,6 @@ pub(super) async fn route<O: Operation>(
 /// Also true during a planned stop, which moves this broker's partitions while it still serves.
 fn may_get_leaders(broker: &Broker) -> bool {
     broker.partitions.deployment.leaders_can_move() && !broker.shutdown.is_requested()
-}
-
-/// Groups indexes by the current leader of their partition, which is `None` if it does not exist.
-pub(super) fn by_leader<'a>(
-    broker: &Broker,
-    targets: impl Iterator<Item = (usize, &'a PartitionRef)>,
-) -> BTreeMap<Option<BrokerId>, Vec<usize>> {
-    let image = broker.metadata.image();
-    let mut leaders = BTreeMap::<_, Vec<_>>::new();
-    for (index, target) in targets {
-        let topic = image.topic_by_id(target.topic_id);
-        let state = topic.and_then(|topic| topic.partition(target.index));
-        leaders.entry(state.map(|state| state.leader)).or_default().push(index);
-    }
-    leaders
 }
 
 async fn call_in_chunks<O: Operation>(
@@ -189,14 +174,10 @@ async fn call<O: Operation>(
         Ok(_) => Err(Unserved::NoResponse(leader)),
         Err(error) => {
             debug!(%error, %leader, "a request to a partition leader failed");
-            Err(match error {
-                PeerError::NotLive | PeerError::Overloaded | PeerError::Unsupported => {
-                    Unserved::NoLeader
-                }
-                PeerError::Unreachable
-                | PeerError::TimedOut
-                | PeerError::TooLarge
-                | PeerError::Malformed => Unserved::NoResponse(leader),
+            Err(if error.may_have_run() {
+                Unserved::NoResponse(leader)
+            } else {
+                Unserved::NoLeader
             })
         }
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use highwater_broker_peers::PeerError;
-use highwater_broker_peers::router::Router;
+use highwater_broker_peers::router::{PartitionRef, Router, by_leader};
 use highwater_env::{BoxFuture, ByteBudget, Pool, Step};
 use highwater_metadata::Image;
 use highwater_metadata::leaders::LiveBrokers;
@@ -201,15 +201,11 @@ impl ShareDelivery {
         group: &str,
         ids: &[TopicIdPartition],
     ) -> Vec<Option<RecordStates>> {
-        let image = self.metadata.image();
-        let mut requests = BTreeMap::<_, Vec<_>>::new();
-        for (id, state) in ids.iter().filter_map(|id| Some((*id, id.state(&image)?))) {
-            requests.entry(state.leader).or_default().push(id);
-        }
-        let calls = requests.into_iter().map(|(leader, partitions)| {
-            self.router.call(leader, CountRecords { group: group.to_owned(), partitions })
-        });
-        let calls: Vec<_> = calls.collect();
+        let partitions = ids.iter().map(|id| (PartitionRef::new(id.topic_id, id.partition), *id));
+        let leaders = by_leader(&self.metadata.image(), partitions);
+        let calls = Vec::from_iter(leaders.into_iter().filter_map(|(leader, partitions)| {
+            Some(self.router.call(leader?, CountRecords { group: group.to_owned(), partitions }))
+        }));
         let counts = join_all(calls).await.into_iter().flatten().flatten();
         let states: BTreeMap<_, _> = counts.map(|counts| (counts.id, counts.states())).collect();
         ids.iter().map(|id| states.get(id).copied()).collect()
