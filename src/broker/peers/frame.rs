@@ -19,12 +19,12 @@ use tokio::sync::mpsc;
 
 use super::error::PeerError;
 
-pub(super) const HEADER_BYTES: usize = 21;
+pub const HEADER_BYTES: usize = 21;
 /// Above Kafka's default for `socket.request.max.bytes`, so that any batch can be forwarded.
 pub(super) const BODY_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     /// The first frame of a connection for requests.
     OpenLink = 0,
     /// The first frame of a connection that carries raw bytes once it is accepted.
@@ -39,13 +39,13 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
-    pub(super) body_bytes: usize,
-    pub(super) kind: Kind,
-    pub(super) key: i16,
-    pub(super) version: i16,
-    pub(super) id: u64,
-    pub(super) timeout: Duration,
+pub struct Header {
+    pub body_bytes: usize,
+    pub kind: Kind,
+    pub key: i16,
+    pub version: i16,
+    pub id: u64,
+    pub timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(super) struct Frame {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum FrameError {
+pub enum FrameError {
     #[error("a frame has the unknown kind {0}")]
     UnknownKind(u8),
     #[error("a frame of the kind {0:?} cannot have {1} bytes")]
@@ -90,7 +90,7 @@ impl Header {
         Self { key: error.code(), ..Self::new(Kind::Failure, id) }
     }
 
-    pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
+    pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         let mut rest = bytes.as_mut_slice();
         rest.put_u32(u32::try_from(self.body_bytes).expect("a body is at most BODY_BYTES_MAX"));
@@ -102,7 +102,7 @@ impl Header {
         bytes
     }
 
-    pub(super) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
+    pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
         let mut rest = bytes.as_slice();
         let body_bytes = rest.get_u32() as usize;
         let kind = rest.get_u8();
@@ -213,39 +213,5 @@ pub(super) async fn write_frames<T>(
         if queue.is_empty() {
             writer.flush().await?;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use highwater_env::{Random, SeededRandom};
-
-    use super::*;
-
-    #[test]
-    fn a_header_has_the_documented_layout() {
-        let bytes = [0, 0, 1, 2, 4, 0, 7, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 3, 232];
-        let timeout = Duration::from_secs(1);
-        let header =
-            Header { body_bytes: 258, kind: Kind::Request, key: 7, version: 1, id: 9, timeout };
-        assert_eq!((header.encode(), Header::decode(&bytes)), (bytes, Ok(header)));
-    }
-
-    #[test]
-    fn random_headers_are_rejected_or_within_the_limits_and_round_trip() {
-        let random = SeededRandom::new(27);
-        let mut accepted = 0;
-        for _ in 0..20_000 {
-            let mut bytes = [0; HEADER_BYTES].map(|_| random.next_u64() as u8);
-            // Uniform bytes would almost never have a valid size and kind.
-            bytes[..random.next_u64() as usize % 5].fill(0);
-            bytes[4] %= 9;
-            let Ok(header) = Header::decode(&bytes) else { continue };
-            let has_body = matches!(bytes[4], 4 | 5);
-            assert!(header.body_bytes <= if has_body { 128 << 20 } else { 0 }, "{bytes:?}");
-            assert_eq!(header.encode(), bytes);
-            accepted += 1;
-        }
-        assert!((2_000..18_000).contains(&accepted), "{accepted}");
     }
 }

@@ -22,7 +22,7 @@
 #![deny(unsafe_code)]
 
 mod error;
-mod frame;
+pub mod frame;
 mod identity;
 mod inbound;
 mod network;
@@ -48,8 +48,7 @@ pub use self::error::PeerError;
 use self::frame::{Header, Kind};
 pub use self::identity::{Detour, PeerListener};
 use self::network::Network;
-pub use self::routes::PeerRequest;
-pub use self::routes::Routes;
+pub use self::routes::{PeerRequest, Routes};
 pub use self::stream::PeerStream;
 
 /// The version of all messages. Two brokers use the lower of theirs, so a new field is declared as

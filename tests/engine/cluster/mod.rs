@@ -19,6 +19,7 @@ mod handover;
 mod joining;
 mod lost_firings;
 mod outdated;
+mod peer_frames;
 mod peers;
 mod placement;
 mod planned_moves;
