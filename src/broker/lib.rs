@@ -33,6 +33,7 @@ mod tests;
 
 use std::sync::{Arc, OnceLock};
 
+pub use ::highwater_broker_peers as peers;
 use highwater_broker_cluster::Member;
 use highwater_broker_operations::admin::Admin;
 pub use highwater_broker_operations::admin::{
@@ -74,7 +75,6 @@ pub use highwater_broker_partitions::registry::{
     ClosedPartition, Lookup, MissingLog, OpenPartitionError, PartitionRegistry, StoredLog,
 };
 use highwater_broker_partitions::sync::SyncThreads;
-pub use highwater_broker_peers as peers;
 pub use highwater_broker_peers::router::Reach;
 use highwater_broker_peers::router::Router;
 use highwater_broker_queues::dead_letters::DeadLetters;
@@ -95,8 +95,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub use self::controls::SealedLog;
-pub use self::lifecycle::displaced_logs;
-pub use self::lifecycle::{CloseError, Joining, OpenBroker};
+pub use self::lifecycle::{CloseError, Joining, OpenBroker, displaced_logs};
 pub use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
 pub use self::recall::Recall;
 pub use self::response_memory::{ResponseMemory, ResponsePermit};
@@ -159,7 +158,7 @@ pub struct Broker {
     /// Set when the gateway starts.
     gateway_metrics: OnceLock<Arc<GatewayMetrics>>,
     /// Set before the listeners accept connections, if there is a mirror.
-    mirror: OnceLock<mirror_link::MirrorLink>,
+    mirror: OnceLock<mirror_link::AttachedMirror>,
 }
 
 highwater_env::thread_safe! { Broker {

@@ -16,6 +16,13 @@ pub struct MirrorLink {
     pub metrics: Arc<MirrorMetrics>,
 }
 
+/// What sessions need of a [`MirrorLink`]. Its rules are with the admin component.
+#[derive(Debug)]
+pub(crate) struct AttachedMirror {
+    pub(crate) commands: mpsc::Sender<MirrorCall>,
+    pub(crate) metrics: Arc<MirrorMetrics>,
+}
+
 /// A command, and where its response goes. It is cancelled when that is closed.
 pub type MirrorCall = (MirrorRequest, oneshot::Sender<MirrorResponse>);
 

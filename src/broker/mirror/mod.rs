@@ -32,6 +32,7 @@ use highwater_types::{LeaderEpoch, PartitionIndex, TopicId};
 pub use self::groups::ShareReset;
 pub use self::logs::{AbortedTransaction, LocalLog};
 use crate::configs::BrokerConfigs;
+use crate::mirror_link::AttachedMirror;
 pub use crate::mirror_link::{
     MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirroredPartition,
 };
@@ -78,9 +79,9 @@ impl Destination {
     }
 
     /// Must precede the first request of a client.
-    pub fn attach(&self, link: MirrorLink) {
-        self.0.admin.mirror.get_or_init(|| Arc::clone(&link.rules));
-        self.0.mirror.set(link).expect("a broker has one mirror");
+    pub fn attach(&self, MirrorLink { commands, rules, metrics }: MirrorLink) {
+        self.0.admin.mirror.get_or_init(|| rules);
+        self.0.mirror.set(AttachedMirror { commands, metrics }).expect("a broker has one mirror");
     }
 
     pub fn env(&self) -> &Env {

@@ -113,7 +113,7 @@ impl AclEditor {
         let _changes = broker.admin.lock_changes();
         let acls = self.authorizer.acls();
         let image = broker.metadata.image();
-        let is_mirroring = broker.mirror.get().is_some_and(|link| link.rules.copies_acls());
+        let is_mirroring = broker.admin.mirror.get().is_some_and(|rules| rules.copies_acls());
         let mut remaining = CHANGES_MAX;
         let mut remaining_bytes = self.session.response_memory().response_bytes_max();
         let select = |filter: Result<AclFilter<'_>, InvalidAcl>| -> Result<Vec<_>, AclError> {
