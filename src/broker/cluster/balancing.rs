@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_broker_partitions::context::Context;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_broker_peers::{PeerRequest, Routes};
 use highwater_env::{self as env, Step, off_thread};
@@ -45,7 +44,7 @@ struct Sample {
 
 pub(super) fn add_routes(routes: &mut Routes, member: &Arc<Member>) {
     routes.add(member, |member, _, ReportTraffic {}| {
-        let partitions = Arc::clone(&member.context.partitions);
+        let partitions = Arc::clone(&member.partitions);
         Step::later(off_thread(move || {
             let logs = partitions.open_partitions().into_iter().map(|log| {
                 let partition = PartitionRef { topic_id: log.topic().id, index: log.index() };
@@ -62,7 +61,7 @@ pub(super) fn add_routes(routes: &mut Routes, member: &Arc<Member>) {
 
 pub(super) fn start(member: &Arc<Member>) {
     let wal = member.wal();
-    let Some(interval) = member.context.settings.rebalance_interval() else { return };
+    let Some(interval) = member.settings.rebalance_interval() else { return };
     let ended = wal.incarnation.ended().clone();
     let balancing = run(Arc::downgrade(member), Arc::clone(wal.incarnation.clock()), interval);
     // Detached: it ends with the incarnation.
@@ -79,26 +78,26 @@ async fn run(member: Weak<Member>, clock: Arc<dyn env::Clock>, interval: Duratio
     loop {
         clock.sleep(interval).await;
         let Some(member) = member.upgrade() else { return };
-        if !member.context.partitions.is_controller() {
+        if !member.partitions.is_controller() {
             continue;
         }
-        let current = sample(&member.context).await;
+        let current = sample(&member).await;
         if let (Some(previous), Some(current)) = (&previous, &current) {
             let traffic = current.traffic_since(previous);
-            off_thread(move || reassign(&member.context, &traffic)).await;
+            off_thread(move || reassign(&member, &traffic)).await;
         }
         previous = current;
     }
 }
 
 /// Returns `None` if a broker does not respond. It would look idle, and get more partitions.
-async fn sample(context: &Context) -> Option<Sample> {
-    let live = LiveBrokers::of(&context.metadata.image());
+async fn sample(member: &Member) -> Option<Sample> {
+    let live = LiveBrokers::of(&member.metadata.image());
     let mut calls = Vec::new();
     for node in live.iter().map(|broker| broker.broker_id) {
-        calls.push((node, context.router.call(node, ReportTraffic {})));
+        calls.push((node, member.router.call(node, ReportTraffic {})));
     }
-    let time = context.router.clock().monotonic();
+    let time = member.router.clock().monotonic();
     let mut totals = HashMap::new();
     for (node, call) in calls {
         let traffic = call.await.inspect_err(|error| {
@@ -112,13 +111,13 @@ async fn sample(context: &Context) -> Option<Sample> {
 }
 
 /// Blocks.
-fn reassign(context: &Context, traffic: &Traffic) {
+fn reassign(member: &Member, traffic: &Traffic) {
     // The lock of the metadata is taken only if there is something to do.
-    if rebalance::by_load(&context.metadata.image(), traffic).is_empty() {
+    if rebalance::by_load(&member.metadata.image(), traffic).is_empty() {
         return;
     }
     let mut partitions = 0;
-    let result = context.metadata.change_leaders(|image| {
+    let result = member.metadata.change_leaders(|image| {
         let records = rebalance::by_load(image, traffic);
         partitions = records.len();
         records

@@ -24,8 +24,12 @@ use std::time::Duration;
 
 use highwater_broker_partitions::background::Background;
 use highwater_broker_partitions::context::Context;
+use highwater_broker_partitions::registry::PartitionRegistry;
 use highwater_broker_peers::Routes;
-use highwater_env as env;
+use highwater_broker_peers::router::Router;
+use highwater_config::BrokerSettings;
+use highwater_env::{self as env, Shutdown};
+use highwater_metadata::MetadataStore;
 use highwater_storage::remote::{RemoteStorage, StoreError};
 
 use self::outgoing::Outgoing;
@@ -37,7 +41,11 @@ use self::worker::{Worker, failover};
 /// This broker as a member of its cluster. Dropping it ends the incarnation.
 #[derive(Debug)]
 pub struct Member {
-    context: Context,
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    shutdown: Shutdown,
+    router: Arc<Router>,
     wal: StopOnDrop,
     /// Set by [`Self::join`].
     outgoing: OnceLock<Arc<Outgoing>>,
@@ -47,7 +55,11 @@ impl Member {
     /// The broker stops when the incarnation of `wal` ends.
     pub fn new(context: &Context, wal: Arc<Wal>) -> Arc<Self> {
         let member = Arc::new(Self {
-            context: context.clone(),
+            settings: Arc::clone(&context.settings),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            shutdown: context.shutdown.clone(),
+            router: Arc::clone(&context.router),
             wal: StopOnDrop(wal),
             outgoing: OnceLock::new(),
         });
@@ -60,11 +72,11 @@ impl Member {
     /// look empty before. Blocks.
     pub fn join(
         self: &Arc<Self>,
+        context: &Context,
         background: &Arc<Background>,
         storage: &Arc<RemoteStorage>,
         mut routes: Routes,
     ) -> io::Result<()> {
-        let context = &self.context;
         let wal = self.wal();
         let tiering = background.tiering().ok_or(StoreError::NotConfigured)?.queue();
         let follower = Arc::downgrade(background);
@@ -84,7 +96,7 @@ impl Member {
 
     /// True if this broker serves the partitions that it should by its image, and no others.
     pub fn is_settled(&self) -> bool {
-        let Context { metadata, settings, partitions, .. } = &self.context;
+        let Self { metadata, settings, partitions, .. } = self;
         self.outgoing.get().is_none_or(|outgoing| outgoing.is_empty())
             && Worker::has_nothing_to_do(&metadata.image(), settings.node_id, partitions)
     }
@@ -114,12 +126,12 @@ impl Member {
         drop(env::spawn(async move {
             wal.incarnation.ended().requested().await;
             if let Some(member) = member.upgrade()
-                && !member.context.shutdown.is_requested()
+                && !member.shutdown.is_requested()
             {
-                let partitions = &member.context.partitions;
+                let partitions = &member.partitions;
                 partitions.directories().iter().for_each(|directory| directory.abandon());
                 partitions.open_partitions().iter().for_each(|open| open.release_waiters());
-                member.context.shutdown.request();
+                member.shutdown.request();
             }
             wal.stop();
         }));

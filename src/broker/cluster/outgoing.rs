@@ -14,13 +14,13 @@ use std::time::Duration;
 use highwater_broker_partitions::background::tiering::{Task, TaskQueue};
 use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::partition::Partition;
-use highwater_broker_partitions::registry::{ClosedPartition, Lookup};
-use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_partitions::registry::{ClosedPartition, Lookup, PartitionRegistry};
+use highwater_broker_peers::router::{PartitionRef, Router};
 use highwater_broker_peers::{PeerRequest, Routes};
-use highwater_env::{Mistake, Step, off_thread};
+use highwater_env::{Env, Mistake, Step, off_thread};
 use highwater_log::tiering::TierError;
 use highwater_metadata::leaders::LiveBrokers;
-use highwater_metadata::{Image, Topic, transitions};
+use highwater_metadata::{Image, MetadataStore, Topic, transitions};
 use highwater_storage::remote::RemoteStorage;
 use highwater_storage::remote::wal::{AdoptedId, LogId, SummaryWriter, WalId};
 use highwater_types::BrokerId;
@@ -40,7 +40,10 @@ const CONCURRENT_ROUNDS_MAX: usize = 4;
 /// Its methods block.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
-    context: Context,
+    env: Env,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    router: Arc<Router>,
     wal: Arc<Wal>,
     storage: Arc<RemoteStorage>,
     tiering: Arc<TaskQueue>,
@@ -96,7 +99,10 @@ impl Outgoing {
         tiering: &Arc<TaskQueue>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            context: context.clone(),
+            env: context.env.clone(),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            router: Arc::clone(&context.router),
             wal: Arc::clone(wal),
             storage: Arc::clone(storage),
             tiering: Arc::clone(tiering),
@@ -118,7 +124,7 @@ impl Outgoing {
     /// The partitions stay withheld, which keeps further requests from getting them.
     pub(super) fn take_ended(&self) -> Ended {
         let mut withheld = self.withheld.lock();
-        let image = self.context.metadata.image();
+        let image = self.metadata.image();
         let now = self.wal.incarnation.clock().monotonic();
         let is_led_here = |(topic, index): LogId| {
             let state = image.topic_by_id(topic).and_then(|topic| topic.partition(index));
@@ -166,14 +172,14 @@ impl Outgoing {
 
     fn withhold(&self, sender: BrokerId, request: &HandOver) -> Round {
         let mut withheld = self.withheld.lock();
-        let image = self.context.metadata.image();
+        let image = self.metadata.image();
         let live = LiveBrokers::of(&image);
         let deadline = self.wal.incarnation.clock().monotonic() + request.timeout();
         let mut round = Round::default();
         for requested in request.partitions.iter().take(ROUND_PARTITIONS_MAX) {
             let Some(topic) = self.topic_if_due(&image, &live, sender, requested) else { continue };
             let index = requested.partition.index;
-            let bytes = match self.context.partitions.find(topic, index) {
+            let bytes = match self.partitions.find(topic, index) {
                 Lookup::Open(log) if request.may_tier_first && is_too_large(&log) => {
                     round.too_large.push(log);
                     continue;
@@ -212,8 +218,8 @@ impl Outgoing {
         requested: &LedPartition,
     ) -> Option<ClosedPartition> {
         let index = requested.partition.index;
-        let partition = self.context.partitions.withhold(topic, index)?;
-        let image = self.context.metadata.image();
+        let partition = self.partitions.withhold(topic, index)?;
+        let image = self.metadata.image();
         let state = image.topic_by_id(topic.id).and_then(|topic| topic.partition(index));
         if state.is_none_or(|state| state.leader_epoch != requested.leader_epoch) {
             partition.stop_withholding();
@@ -236,7 +242,7 @@ impl Outgoing {
         let PartitionRef { topic_id, index } = requested.partition;
         let topic = image.topic_by_id(topic_id)?;
         let state = topic.partition(index)?;
-        let is_due = self.context.router.leads(image, state)
+        let is_due = self.router.leads(image, state)
             && state.leader_epoch == requested.leader_epoch
             && live.desired_leader(topic.name.as_str(), index, &state.replicas) == Some(sender);
         is_due.then_some(topic.as_ref())
@@ -245,7 +251,7 @@ impl Outgoing {
     /// Starts the upload of a log that is served meanwhile.
     fn tier(&self, log: Arc<Partition>) {
         if log.offsets().view.active_bytes() > ROUND_BYTES_MAX {
-            if let Err(error) = log.roll_cached_log(self.context.env.clock.wall()) {
+            if let Err(error) = log.roll_cached_log(self.env.clock.wall()) {
                 log.check_tier_error(&TierError::Disk(error));
             }
             log.queue_sync();
@@ -256,7 +262,7 @@ impl Outgoing {
     /// The appends that are not confirmed yet are included, so this need not wait for them.
     fn upload(&self, object: AdoptedId, logs: Vec<Arc<Partition>>) -> io::Result<u64> {
         let mut writer = SummaryWriter::of_adopted(&self.storage, object);
-        write_logs(logs, &self.context.metadata, &mut |section| Ok(writer.add(section)?))?;
+        write_logs(logs, &self.metadata, &mut |section| Ok(writer.add(section)?))?;
         Ok(writer.finish()?)
     }
 }

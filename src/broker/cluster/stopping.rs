@@ -23,15 +23,15 @@ impl Member {
     /// that has been damaged while this broker had the only good copy of its records.
     pub async fn prepare_handover(&self) {
         let wal = self.wal();
-        let image = self.context.metadata.image();
-        if self.context.settings.has_controlled_shutdown() && self.count_movable(&image) > 0 {
+        let image = self.metadata.image();
+        if self.settings.has_controlled_shutdown() && self.count_movable(&image) > 0 {
             let clock = wal.incarnation.clock();
             tokio::select! {
                 biased;
                 () = wal.incarnation.ended().requested() => return,
                 _ = clock.timeout(HAND_OVER_TIMEOUT, self.hand_over_partitions(wal)) => {}
             }
-            if let partitions @ 1.. = self.count_movable(&self.context.metadata.image()) {
+            if let partitions @ 1.. = self.count_movable(&self.metadata.image()) {
                 warn!(
                     partitions,
                     "stopping before all partitions are handed over; they pause until they are adopted"
@@ -46,12 +46,12 @@ impl Member {
     async fn hand_over_partitions(&self, wal: &Wal) -> Option<()> {
         let clock = wal.incarnation.clock();
         let id = wal.incarnation.wal();
-        let metadata = Arc::clone(&self.context.metadata);
+        let metadata = Arc::clone(&self.metadata);
         let announce =
             move || metadata.change_leaders(|image| transitions::begin_shutdown(image, id));
         clock.timeout(STALL_TIMEOUT, off_thread(announce)).await.ok()?.ok()?;
-        let mut changes = self.context.router.metadata_changes();
-        let count = || self.count_movable(&self.context.metadata.image());
+        let mut changes = self.router.metadata_changes();
+        let count = || self.count_movable(&self.metadata.image());
         info!(partitions = count(), "handing partitions over before stopping");
         while let remaining @ 1.. = count() {
             let moved = changes.wait_for(|()| count() < remaining);
@@ -62,7 +62,7 @@ impl Member {
 
     /// Counts the partitions that this broker leads and another one could take.
     fn count_movable(&self, image: &Image) -> usize {
-        let node = self.context.settings.node_id;
+        let node = self.settings.node_id;
         let mut others = image.brokers.values().filter(|broker| broker.broker_id != node);
         if !others.any(|broker| !broker.fenced && !broker.in_controlled_shutdown) {
             return 0;
@@ -70,6 +70,6 @@ impl Member {
         let topics = image.topics.values();
         let topics = topics.filter(|topic| !is_led_by_controller(topic.name.as_str()));
         let partitions = topics.flat_map(|topic| &topic.partitions);
-        partitions.filter(|state| self.context.router.leads(image, state)).count()
+        partitions.filter(|state| self.router.leads(image, state)).count()
     }
 }

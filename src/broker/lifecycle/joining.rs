@@ -42,7 +42,7 @@ impl Broker {
             Some((Arc::clone(&wal) as _, peers)),
         )?;
         let member = broker.member.get_or_init(|| Member::new(&context, wal));
-        if let Err(source) = member.join(&broker.background, &storage, routes(&broker)) {
+        if let Err(source) = member.join(&context, &broker.background, &storage, routes(&broker)) {
             // The directory is a cache, and the cause is already known.
             let _ = broker.close();
             return Err(OpenDirectoryError::Io { path, source });

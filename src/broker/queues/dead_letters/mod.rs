@@ -31,14 +31,17 @@ use highwater_broker_operations::admin::Admin;
 use highwater_broker_operations::coordinators::Coordinators;
 use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::partition::{Hold, HoldReason, Partition, PartitionAppendError};
+use highwater_broker_partitions::persistence::Persistence;
 use highwater_broker_partitions::record_spans::RecordSpans;
-use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
-use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_partitions::registry::{Lookup, OpenPartitionError, PartitionRegistry};
+use highwater_broker_peers::router::{PartitionRef, Router};
 use highwater_broker_peers::{PeerError, Routes};
+use highwater_config::BrokerSettings;
 use highwater_config::share::DeadLetterSettings;
 use highwater_coordinator::share_state::SharePartitionKey;
-use highwater_env::{Backoff, BoxFuture, BytePermit, Pool, off_thread};
+use highwater_env::{Backoff, BoxFuture, ByteBudget, BytePermit, Env, Pool, Shutdown, off_thread};
 use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
+use highwater_metadata::MetadataStore;
 use highwater_observe::warn;
 use highwater_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, Semaphore};
@@ -161,7 +164,14 @@ pub(crate) type InProgress = OwnedRwLockReadGuard<()>;
 /// The writer of all dead letters of a broker.
 #[derive(Debug)]
 pub struct DeadLetters {
-    context: Context,
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    budget: Arc<ByteBudget>,
+    shutdown: Shutdown,
+    persistence: Arc<dyn Persistence>,
+    router: Arc<Router>,
     /// Gone once the broker has been dropped.
     admin: Weak<Admin>,
     coordinators: Arc<Coordinators>,
@@ -232,7 +242,14 @@ impl DeadLetters {
             }
         }));
         Arc::new(Self {
-            context: context.clone(),
+            env: context.env.clone(),
+            settings: Arc::clone(&context.settings),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            budget: Arc::clone(&context.budget),
+            shutdown: context.shutdown.clone(),
+            persistence: Arc::clone(&context.persistence),
+            router: Arc::clone(&context.router),
             admin: Arc::downgrade(admin),
             coordinators: Arc::clone(coordinators),
             copying: Arc::new(Semaphore::new(1)),
@@ -257,14 +274,14 @@ impl DeadLetters {
         let mut hold = self.hold_source(&letter);
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
-            let hold_until = this.context.env.clock.monotonic() + HOLD_TIME_MAX;
+            let hold_until = this.env.clock.monotonic() + HOLD_TIME_MAX;
             loop {
                 let in_progress = Arc::clone(&this.running).read_owned().await;
                 let changed = this.changed.notified();
                 let written = this.attempt(&mut letter).await;
                 // The attempt has opened the log if it was closed.
                 hold = hold.or_else(|| this.hold_source(&letter));
-                hold.take_if(|_| this.context.env.clock.monotonic() >= hold_until);
+                hold.take_if(|_| this.env.clock.monotonic() >= hold_until);
                 let error = match written {
                     Ok((next, letters)) => {
                         let from = letter.remaining.start;
@@ -284,13 +301,13 @@ impl DeadLetters {
                     WriteError::Closed => std::future::pending().await,
                     // The next leader writes it. This ends when the share-partition is closed.
                     WriteError::SourceMoved => {
-                        let _ = this.context.env.clock.timeout(backoff.delay(), changed).await;
+                        let _ = this.env.clock.timeout(backoff.delay(), changed).await;
                     }
                     error => {
                         let from = letter.remaining.start;
                         hold = hold.map(|hold| hold.replace(HoldReason::FailingDeadLetter, from));
                         waiting.fail(&error);
-                        let _ = this.context.env.clock.timeout(backoff.delay(), changed).await;
+                        let _ = this.env.clock.timeout(backoff.delay(), changed).await;
                         backoff.double();
                     }
                 }
@@ -301,7 +318,7 @@ impl DeadLetters {
     /// Starts no more writes, and waits for at most `timeout` until those in progress have failed
     /// or are stored as archived.
     pub async fn stop(&self, timeout: Duration) {
-        match self.context.env.clock.timeout(timeout, self.running.write()).await {
+        match self.env.clock.timeout(timeout, self.running.write()).await {
             Ok(stopped) => std::mem::forget(stopped),
             Err(_) => warn!("dead letters are unfinished at shutdown, and may be written again"),
         }
@@ -318,7 +335,7 @@ impl DeadLetters {
 
     fn open_source(&self, letter: &DeadLetter) -> Option<Arc<Partition>> {
         let SharePartitionKey { topic_id, partition, .. } = letter.key;
-        match self.context.partitions.find_by_id(topic_id, partition) {
+        match self.partitions.find_by_id(topic_id, partition) {
             Lookup::Open(source) => Some(source),
             Lookup::Closed(_) | Lookup::Unknown => None,
         }
@@ -355,7 +372,7 @@ impl DeadLetters {
         let (next, written) = off_thread(move || {
             let _permit = permit;
             let written = append_batch(&writer, &letter);
-            if writer.context.shutdown.is_requested() { Err(WriteError::Closed) } else { written }
+            if writer.shutdown.is_requested() { Err(WriteError::Closed) } else { written }
         })
         .await?;
         let letters = match written {
@@ -397,12 +414,12 @@ fn find_route(writer: &DeadLetters, key: &SharePartitionKey) -> Result<Option<Ro
     let Some(settings) = writer.coordinators.share_settings(&key.group).dead_letters else {
         return Ok(None);
     };
-    let source = writer.context.partitions.find_by_id(key.topic_id, key.partition);
-    if source.lacks_leader() && writer.context.partitions.deployment.leaders_can_move() {
+    let source = writer.partitions.find_by_id(key.topic_id, key.partition);
+    if source.lacks_leader() && writer.partitions.deployment.leaders_can_move() {
         return Err(WriteError::SourceMoved);
     }
     let Some(source) = open(source)? else { return Ok(None) };
-    let target = target::find(&writer.context, &admin, &key.group, &settings, &source)?;
+    let target = target::find(writer, &admin, &key.group, &settings, &source)?;
     Ok(Some(Route { settings, source, target }))
 }
 
@@ -415,10 +432,10 @@ fn append_batch(
     let Some(Route { settings, source, target }) = find_route(writer, &letter.key)? else {
         return Ok((letter.remaining.end, Written::Nothing));
     };
-    let now = writer.context.env.clock.wall();
+    let now = writer.env.clock.wall();
     let PartitionRef { topic_id, index } = target.partition;
     let copy = batch::Copy { letter, source: &source, target: &target, now, settings: &settings };
-    let pool = writer.context.budget.pool(Pool::Decompression);
+    let pool = writer.budget.pool(Pool::Decompression);
     let mut memory = pool.empty_permit();
     let built = copy.build(&pool, &mut memory);
     // Its files may have been removed, which must not pass for missing records.
@@ -430,12 +447,9 @@ fn append_batch(
     if let Some(leader) = target.remote_leader {
         memory.resize(bytes.capacity());
         let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
-        return Ok((
-            next,
-            Written::Remote(leader, writer.context.router.call(leader, request), memory),
-        ));
+        return Ok((next, Written::Remote(leader, writer.router.call(leader, request), memory)));
     }
-    let partition = open(writer.context.partitions.find_by_id(topic_id, index))?;
+    let partition = open(writer.partitions.find_by_id(topic_id, index))?;
     Ok((next, Written::Local(append(partition, bytes, now)?)))
 }
 

@@ -37,7 +37,7 @@ pub(super) fn append_dead_letters(
     request: AppendDeadLetters,
 ) -> Step<AppendedDeadLetters> {
     let writer = Arc::clone(writer);
-    let backpressure = writer.context.persistence.backpressure();
+    let backpressure = writer.persistence.backpressure();
     Step::serial(async move {
         let appended = append_when_current(writer, request).await;
         Step::later(async move {
@@ -58,7 +58,7 @@ async fn append_when_current(
     writer: Arc<DeadLetters>,
     request: AppendDeadLetters,
 ) -> Result<Appended, WriteError> {
-    if let Some(caught_up) = writer.context.persistence.confirm_leadership() {
+    if let Some(caught_up) = writer.persistence.confirm_leadership() {
         caught_up.await.map_err(|_| PartitionAppendError::Retired)?;
     }
     off_thread(move || append_received(&writer, request)).await
@@ -73,6 +73,6 @@ fn append_received(
     if !is_plain_batch(&batch) {
         return Err(WriteError::Malformed);
     }
-    let partition = open(writer.context.partitions.find_by_id(target.topic_id, target.index))?;
-    append(partition, batch.into(), writer.context.env.clock.wall())
+    let partition = open(writer.partitions.find_by_id(target.topic_id, target.index))?;
+    append(partition, batch.into(), writer.env.clock.wall())
 }

@@ -66,7 +66,7 @@ pub(super) async fn find_written(
         end: letter.remaining.end,
     };
     let Some(leader) = target.remote_leader else { return search_durably(writer, request).await };
-    match writer.context.router.call(leader, request).await {
+    match writer.router.call(leader, request).await {
         Ok(WrittenDeadLetters { error: None, offsets }) => Ok(BTreeSet::from_iter(offsets)),
         Ok(WrittenDeadLetters { error: Some(error), .. }) => Err(WriteError::Search(error)),
         // That broker has not been upgraded yet. A duplicate is better than a stalled queue.
@@ -98,7 +98,7 @@ async fn search_durably(
 ) -> Result<BTreeSet<Offset>, WriteError> {
     let (partition, end, found) = off_thread(move || {
         let PartitionRef { topic_id, index } = request.target;
-        let partition = open(writer.context.partitions.find_by_id(topic_id, index))?;
+        let partition = open(writer.partitions.find_by_id(topic_id, index))?;
         let partition = partition.ok_or(PartitionAppendError::Retired)?;
         let view = partition.offsets().view;
         let mut found = BTreeSet::new();
@@ -131,7 +131,7 @@ impl FindWrittenDeadLetters {
         let Some(start) = view.offset_at(TimeQuery::At(self.since), view.log_end)? else {
             return Ok(());
         };
-        let pool = writer.context.budget.pool(Pool::Decompression);
+        let pool = writer.budget.pool(Pool::Decompression);
         view.read_records(start.offset..view.log_end, &pool, &mut |record| {
             found.extend(self.source_offset(&record));
             ControlFlow::Continue(())

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use highwater_broker_operations::admin::Admin;
 use highwater_broker_operations::admin::configs::{BrokerConfigs, VALUE_BYTES_MAX, diff_overrides};
 use highwater_broker_operations::admin::topics::CreateTopicError;
-use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_config::share::{
@@ -19,6 +18,8 @@ use highwater_metadata::{ChangeError, ConfigResource, Image, Topic};
 use highwater_security::Principal;
 use highwater_security::audit::{self, Change};
 use highwater_types::{BrokerId, PartitionIndex, TopicName};
+
+use super::DeadLetters;
 
 /// The configs of a configured dead-letter topic that the broker creates, as in Kafka.
 const CREATED_CONFIGS: &[(&str, &str)] =
@@ -66,15 +67,15 @@ pub(super) struct Target {
 
 /// Returns the partition for the dead letters of `group` from `source`. Blocks.
 pub(super) fn find(
-    context: &Context,
+    writer: &DeadLetters,
     admin: &Admin,
     group: &str,
     settings: &DeadLetterSettings,
     source: &Partition,
 ) -> Result<Target, TargetError> {
     let name = settings.topic.clone().unwrap_or_else(|| own_dead_letter_topic(group));
-    create_if_missing(context, admin, &name, settings)?;
-    let image = context.metadata.image();
+    create_if_missing(writer, admin, &name, settings)?;
+    let image = writer.metadata.image();
     let topic = image.topic(&name).ok_or_else(|| TargetError::Missing(name.clone()))?;
     let source_name = &source.topic().name;
     let overrides = needed_overrides(&image, topic, settings, source_name);
@@ -83,10 +84,10 @@ pub(super) fn find(
     if overrides != *image.overrides(&resource) {
         // Another broker may be adding a source too.
         let _changes = admin.lock_changes();
-        let image = context.metadata.image();
+        let image = writer.metadata.image();
         let overrides = needed_overrides(&image, topic, settings, source_name);
         let changes = diff_overrides(&resource, &image.overrides(&resource), &overrides);
-        let written = context.metadata.alter_configs(changes);
+        let written = writer.metadata.alter_configs(changes);
         written.map_err(|error| TargetError::NotConfigured(name, error))?;
         admin.apply_configs(&[resource].into());
     }
@@ -94,23 +95,23 @@ pub(super) fn find(
     let index = PartitionIndex::new(source.index().get() % count);
     Ok(Target {
         partition: PartitionRef { topic_id: topic.id, index },
-        settings: context.partitions.policy_of(&image, topic).settings,
+        settings: writer.partitions.policy_of(&image, topic).settings,
         has_own_size_limit: overrides.contains_key("max.message.bytes"),
-        remote_leader: topic.partition(index).and_then(|state| context.router.remote_leader(state)),
+        remote_leader: topic.partition(index).and_then(|state| writer.router.remote_leader(state)),
     })
 }
 
 /// Also checks a configured name. Blocks.
 fn create_if_missing(
-    context: &Context,
+    writer: &DeadLetters,
     admin: &Admin,
     name: &str,
     settings: &DeadLetterSettings,
 ) -> Result<(), TargetError> {
-    let image = context.metadata.image();
+    let image = writer.metadata.image();
     let mut configs = OWN_CONFIGS;
     if settings.topic.is_some() {
-        let broker_configs = BrokerConfigs::at(&context.settings, &image);
+        let broker_configs = BrokerConfigs::at(&writer.settings, &image);
         check_dead_letter_name(broker_configs.layers(), name).map_err(TargetError::Name)?;
         if !creates_dead_letter_topics(broker_configs.layers()) {
             return Ok(());
