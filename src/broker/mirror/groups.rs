@@ -109,7 +109,7 @@ impl Destination {
         (topic_id, partition): (TopicId, PartitionIndex),
     ) -> Result<bool, DestinationError> {
         let key = SharePartitionKey { group: group.into(), topic_id, partition };
-        let read = self.0.coordinators.read_share_state(key, LeaderEpoch::NONE).await;
+        let read = self.0.share_delivery.states.read(key, LeaderEpoch::NONE).await;
         let failed = |error| io::Error::other(format!("cannot read its local state: {error}"));
         Ok(read.map_err(failed)?.delivery_complete_count.is_some())
     }

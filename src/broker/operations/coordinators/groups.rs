@@ -82,7 +82,9 @@ pub(super) fn start(
             GroupEffect::VerifyTransaction(request) => coordinators.verify_commit(shard, request),
             // Detached: the task ends when it has delivered the result.
             GroupEffect::ChangeShareState(change) => {
-                drop(env::spawn(coordinators.change_share_state(shard, change)))
+                if let Some(queues) = coordinators.queues() {
+                    drop(env::spawn(queues.change_state(shard, change)));
+                }
             }
         },
     )

@@ -9,8 +9,6 @@
 //! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
 //!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
-//! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
-//!   connects it with the other brokers of a cluster, by `share_messages`.
 //! - `producer_ids` allocates producer ids.
 //! - `backlog` reads the high watermarks for lag, and for `empty_partitions`.
 
@@ -30,15 +28,12 @@ mod shard_log;
 mod shards;
 mod share_groups;
 mod share_lag;
-mod share_messages;
-mod share_peers;
-mod share_state;
 mod streams_groups;
 mod tenure;
 mod transactions;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::persistence::Persistence;
@@ -48,6 +43,7 @@ use highwater_broker_peers::router::Router;
 use highwater_config::{BrokerSettings, Layers};
 use highwater_coordinator::groups::{GroupSettings, GroupShard};
 use highwater_coordinator::runtime::{Coordinator, StateMemory};
+use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions::{TransactionSettings, TransactionShard};
 use highwater_env::{Env, Shutdown};
 use highwater_metadata::MetadataStore;
@@ -61,13 +57,10 @@ pub use self::groups::GROUP_VERSION;
 use self::idle_connections::IdleConnections;
 use self::offset_rewind::OffsetRewind;
 use self::producer_ids::ProducerIds;
-pub use self::shards::Coordinated;
-pub use self::shards::CoordinatorError;
 use self::shards::CoordinatorParts;
-pub use self::share_groups::SharePosition;
-pub use self::share_lag::{ShareGroupLag, SharePartitionLag};
-use self::share_state::ShareCoordinator;
-pub use self::share_state::ShareStateError;
+pub use self::shards::{Coordinated, CoordinatorError};
+pub use self::share_groups::Queues;
+pub use self::share_lag::{ShareGroupLag, SharePartitionLag, SharePosition, SharePositions};
 pub use self::transactions::{
     DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };
@@ -93,7 +86,8 @@ pub struct Coordinators {
     transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
     transaction_gate: watch::Sender<Gate>,
-    share_state: ShareCoordinator,
+    share_states: Arc<Coordinator<ShareStates>>,
+    queues: OnceLock<Weak<dyn Queues>>,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
     latest_inits: transactions::LatestInits,
@@ -103,8 +97,9 @@ pub struct Coordinators {
 
 highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, admin, groups, streams_rebalances,
-    transactions, transaction_settings, transaction_gate, share_state, marker_writer, producer_ids,
-    latest_inits, router, persistence, offset_rewind, has_stopped_groups, idle_connections,
+    transactions, transaction_settings, transaction_gate, share_states, queues, marker_writer,
+    producer_ids, latest_inits, router, persistence, offset_rewind, has_stopped_groups,
+    idle_connections,
 }}
 
 impl Coordinators {
@@ -122,7 +117,7 @@ impl Coordinators {
             };
             let streams_rebalances = Arc::default();
             let groups = start_groups(parts.clone(), &settings, Arc::clone(&streams_rebalances));
-            let share_state = ShareCoordinator::start(parts.clone());
+            let share_states = share_groups::start(parts.clone());
             let transactions = transactions::start(
                 parts,
                 Arc::clone(&transaction_settings),
@@ -143,7 +138,8 @@ impl Coordinators {
                 transactions,
                 transaction_settings,
                 transaction_gate: watch::Sender::default(),
-                share_state,
+                share_states,
+                queues: OnceLock::new(),
                 marker_writer: MarkerWriter::default(),
                 producer_ids,
                 latest_inits: transactions::LatestInits::default(),
@@ -159,9 +155,6 @@ impl Coordinators {
         routes.add(self, |this, _, request| this.serve_backlogs(request));
         routes.add(self, |this, _, request| this.serve_outcomes(request));
         routes.add(self, |this, _, request| this.serve_shard_call(request));
-        routes.add(self, |this, _, request| this.serve_share_state(request));
-        routes.add(self, |this, _, request| this.serve_reload(request));
-        routes.add(self, |this, _, request| this.serve_dead_letter_search(request));
     }
 }
 

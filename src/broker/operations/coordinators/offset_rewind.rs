@@ -110,7 +110,7 @@ impl Coordinators {
             keys.extend(shard.hard.keys().into_iter().filter(|key| is_ahead(key) == Some(true)));
         };
         let (keys, _) = self.fold_shards(Vec::new(), visit).await;
-        self.request_share_partitions(&keys);
+        self.load_share_partitions(&keys);
     }
 
     /// Recovers the logs whose consumers can be ahead of what is synced. Blocks.

@@ -56,7 +56,7 @@ impl Coordinators {
 
     /// Returns all shards, by the brokers that coordinate them. That is `None` while no broker is
     /// live.
-    pub(crate) fn shards_by_broker<M: Coordinated>(
+    pub fn shards_by_broker<M: Coordinated>(
         &self,
     ) -> Option<BTreeMap<BrokerId, Vec<PartitionIndex>>> {
         let image = self.metadata.image();

@@ -100,7 +100,7 @@ impl Coordinators {
 
     /// Sends a command to the shard that owns `name`. The command is queued in order before this
     /// returns, unless the internal topic must be created first.
-    pub(super) fn call_shard_of<M: Coordinated>(
+    pub fn call_shard_of<M: Coordinated>(
         self: &Arc<Self>,
         name: &str,
         command: M::Command,
@@ -209,7 +209,7 @@ impl Coordinators {
 
     /// Returns the partition of the internal topic that owns `name`, or `None` if the topic does
     /// not exist yet.
-    pub(super) fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
+    pub fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
         Some(partition_for(name, self.metadata.image().topic(M::TOPIC)?.partitions.len()))
     }
 }

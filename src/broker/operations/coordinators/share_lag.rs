@@ -1,20 +1,15 @@
 //! The lag of share groups, for metrics. Like the lag of consumer groups, it opens no log.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use futures_util::future::join_all;
 use highwater_coordinator::GroupId;
 use highwater_coordinator::share::TopicIdPartition;
+use highwater_coordinator::share_state::ShareState;
 use highwater_metadata::Image;
 use highwater_types::{Offset, TopicPartition};
 
 use super::Coordinators;
 use super::backlog::{BacklogReader, Position};
-use super::share_groups::SharePosition;
-
-/// A read waits for the sync of its shard, so the reads of this many groups share that wait.
-const GROUPS_IN_FLIGHT_MAX: usize = 32;
 
 /// The partitions for which a share group has state, ordered by topic and partition.
 #[derive(Debug)]
@@ -32,42 +27,45 @@ pub struct SharePartitionLag {
     pub lag: Option<i64>,
 }
 
+/// The stored position of a share group in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharePosition {
+    /// Every record below it is finished.
+    pub start_offset: Offset,
+    /// The number of finished records at or above the start offset, if known.
+    finished: Option<i32>,
+}
+
+impl SharePosition {
+    /// Returns `None` until the first fetch or a reset has chosen the start offset.
+    pub fn of(state: &ShareState) -> Option<Self> {
+        Some(Self { start_offset: state.start_offset?, finished: state.delivery_complete_count })
+    }
+
+    /// The number of unfinished records below `end` (KIP-1226). Clamped at 0, because a start
+    /// offset can be reset to beyond the end.
+    pub fn lag(self, end: Offset) -> Option<i64> {
+        let ahead = end.get().saturating_sub(self.start_offset.get());
+        Some(ahead.saturating_sub(self.finished?.into()).max(0))
+    }
+}
+
 /// The stored positions of one group.
 #[derive(Debug)]
-pub(super) struct SharePositions {
-    group: GroupId,
-    positions: Vec<(TopicIdPartition, Option<SharePosition>)>,
+pub struct SharePositions {
+    pub group: GroupId,
+    pub positions: Vec<(TopicIdPartition, Option<SharePosition>)>,
 }
 
 impl Coordinators {
-    /// Omits a group if a shard of the share coordinator that it needs is unavailable.
     pub(super) async fn share_positions(
-        self: &Arc<Self>,
-        mut groups: BTreeMap<GroupId, Vec<TopicIdPartition>>,
+        &self,
+        groups: BTreeMap<GroupId, Vec<TopicIdPartition>>,
     ) -> Vec<SharePositions> {
-        let mut all = Vec::new();
-        while !groups.is_empty() {
-            let mut reads = Vec::new();
-            while reads.len() < GROUPS_IN_FLIGHT_MAX
-                && let Some((group, partitions)) = groups.pop_first()
-            {
-                reads.push(self.positions_of(group, partitions));
-            }
-            all.extend(join_all(reads).await.into_iter().flatten());
+        match self.queues() {
+            Some(queues) => queues.positions(groups).await,
+            None => Vec::new(),
         }
-        all
-    }
-
-    async fn positions_of(
-        self: &Arc<Self>,
-        group: GroupId,
-        partitions: Vec<TopicIdPartition>,
-    ) -> Option<SharePositions> {
-        let states = self.share_state_summaries(group.as_str(), &partitions).await.ok()?;
-        let positions = partitions.into_iter().zip(states);
-        let positions =
-            positions.map(|(at, state)| (at, state.as_ref().and_then(SharePosition::of)));
-        Some(SharePositions { group, positions: positions.collect() })
     }
 }
 

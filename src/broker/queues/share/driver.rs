@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use highwater_broker_operations::coordinators::{CoordinatorError, ShardRetries, ShareStateError};
-use highwater_coordinator::runtime::CallError;
+use highwater_broker_operations::coordinators::ShardRetries;
 use highwater_env::{self as env, BoxFuture};
 use highwater_observe::warn;
 
 use super::SharePartitionError;
 use super::load::load;
 use super::partition::{PendingWrite, SharePartition};
+use super::state::ShareStateError;
 use crate::dead_letters::{Archivable, DeadLetter, InProgress};
 
 pub(super) fn spawn(partition: Arc<SharePartition>) {
@@ -75,7 +75,7 @@ impl Driver {
                     partition.on_timer()?;
                 }
                 result = or_pending(write) => {
-                    if has_moved(&result)
+                    if result.as_ref().is_err_and(ShareStateError::has_moved)
                         && delivery.coordinators.pause_before_retry(&mut retries).await.is_ok()
                     {
                         partition.repeat_writes(&mut self.writes)?;
@@ -141,9 +141,4 @@ async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
         Some(future) => future.await,
         None => pending().await,
     }
-}
-
-/// True if another broker has the shard of the share coordinator by now.
-fn has_moved(result: &Result<(), ShareStateError>) -> bool {
-    matches!(result, Err(ShareStateError::Unavailable(CoordinatorError::Call(CallError::GivenUp))))
 }

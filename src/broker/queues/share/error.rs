@@ -1,9 +1,9 @@
 //! Why a share request fails, as a whole or for one partition. The texts are sent to clients.
 
-use highwater_broker_operations::coordinators::ShareStateError;
 use highwater_broker_operations::data::fetch::FetchError;
 
 use super::AcknowledgeError;
+use super::state::ShareStateError;
 
 /// The failure of a whole request. None of its acknowledgements has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -99,11 +99,9 @@ impl ShareDelivery {
 
     /// Returns false if the search must be repeated.
     async fn search_for_dead_letters(self: &Arc<Self>) -> bool {
-        let (keys, is_complete) = self.coordinators.find_unwritten_dead_letters().await;
+        let (keys, is_complete) = self.states.find_unwritten_dead_letters().await;
         // An adopted log is opened only after the image names its leader.
-        let are_open = keys.iter().all(|key| {
-            !self.has_moved(TopicIdPartition { topic_id: key.topic_id, partition: key.partition })
-        });
+        let are_open = keys.iter().all(|key| !self.has_moved(key.into()));
         self.restore_holds(&keys).await && are_open && is_complete
     }
 }

@@ -21,7 +21,7 @@ use super::{RecordStates, ShareDelivery, SharePartitionError, TopicIdPartition};
 
 pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitionError> {
     let delivery = &partition.group.delivery;
-    let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
+    let read = |leader_epoch| delivery.states.read(partition.key(), leader_epoch);
     let mut stored = read(first_read_epoch(delivery, partition.leader_epoch)).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {
@@ -67,8 +67,7 @@ pub(super) async fn stored_record_states(
     }
     let TopicIdPartition { topic_id, partition } = id;
     let key = SharePartitionKey { group: Arc::clone(&group.name), topic_id, partition };
-    let read =
-        delivery.coordinators.read_share_state(key, first_read_epoch(delivery, leader_epoch));
+    let read = delivery.states.read(key, first_read_epoch(delivery, leader_epoch));
     let stored = read.await.ok()?;
     let policy = &group.settings().policy;
     let mut records = restore(delivery, stored.start_offset?, &stored, policy);
@@ -131,7 +130,6 @@ async fn truncate(
     mut state: ShareState,
     valid_end: Offset,
 ) -> Result<(), SharePartitionError> {
-    let coordinators = &partition.group.delivery.coordinators;
     let key = partition.key();
     warn!(
         group = ?key.group, topic_id = %key.topic_id, partition = %key.partition, %valid_end,
@@ -149,7 +147,7 @@ async fn truncate(
         delivery_complete_count: Some(finished.try_into().unwrap_or(i32::MAX)),
         ..state
     };
-    Ok(coordinators.replace_share_state(key, state).await?)
+    Ok(partition.group.delivery.states.replace(key, state).await?)
 }
 
 /// Applies `share.auto.offset.reset`.

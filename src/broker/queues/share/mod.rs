@@ -7,6 +7,7 @@
 //! - `sessions` has the share sessions, and `working_set` the partitions that their fetches visit.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
 //!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
+//! - `state` reads and changes what the share coordinator stores.
 //! - `recovery` protects the records of waiting dead letters at startup.
 //! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
 //!   members from all of its brokers.
@@ -29,6 +30,7 @@ mod request;
 mod resolver;
 mod routed;
 mod sessions;
+mod state;
 mod working_set;
 
 use std::collections::HashMap;
@@ -51,9 +53,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::acquisition::AcquiredRange;
-pub use self::acquisition::RecordStates;
 pub use self::acquisition::{
-    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Failure,
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Failure, RecordStates,
 };
 pub use self::error::{SharePartitionError, ShareRequestError};
 pub use self::fetch::ShareFetchLimits;
@@ -64,6 +65,7 @@ pub use self::reply::{SharePartitionResponse, ShareResponse};
 pub use self::request::{ShareFetch, SharePartitionRequest, ShareRequest};
 pub use self::sessions::OwnedSessions;
 use self::sessions::SessionSlots;
+use self::state::StateStore;
 use super::dead_letters::DeadLetters;
 
 /// The least time between two searches of all share-partitions for unused ones.
@@ -76,6 +78,12 @@ pub struct TopicIdPartition {
     pub partition: PartitionIndex,
 }
 
+impl From<&SharePartitionKey> for TopicIdPartition {
+    fn from(key: &SharePartitionKey) -> Self {
+        Self { topic_id: key.topic_id, partition: key.partition }
+    }
+}
+
 /// Delivers the records of the partitions that this broker leads to share groups.
 #[derive(Debug)]
 pub struct ShareDelivery {
@@ -84,6 +92,7 @@ pub struct ShareDelivery {
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
     coordinators: Arc<Coordinators>,
+    pub states: Arc<StateStore>,
     data_plane: Arc<DataPlane>,
     dead_letters: Arc<DeadLetters>,
     /// The pool for sessions and share-partitions.
@@ -118,13 +127,14 @@ impl ShareDelivery {
         dead_letters: &Arc<DeadLetters>,
     ) -> Arc<Self> {
         let Context { env, metadata, partitions, budget, metrics, shutdown, .. } = context.clone();
-        let this = Arc::new(Self {
+        let this = Arc::new_cyclic(|this| Self {
             leading_since: Mutex::new(env.clock.monotonic()),
             env,
             node_id: context.settings.node_id,
             metadata,
             partitions,
             coordinators: Arc::clone(coordinators),
+            states: StateStore::new(context, coordinators, Weak::clone(this)),
             data_plane: Arc::clone(data_plane),
             dead_letters: Arc::clone(dead_letters),
             memory: budget.pool(Pool::ShareDelivery),
@@ -142,18 +152,6 @@ impl ShareDelivery {
             dead_letters_missed: Arc::default(),
             adopted: Mutex::default(),
         });
-        let weak = Arc::downgrade(&this);
-        coordinators.on_share_state_reset(Box::new(move |key| {
-            if let Some(this) = weak.upgrade() {
-                this.unload(key);
-            }
-        }));
-        let weak = Arc::downgrade(&this);
-        coordinators.on_share_partition_needed(Box::new(move |key| {
-            if let Some(this) = weak.upgrade() {
-                this.load_without_fetch(key);
-            }
-        }));
         if this.persistence.can_be_deposed() {
             this.follow_leadership(Arc::clone(context.router.clock()));
         }
@@ -188,20 +186,12 @@ impl ShareDelivery {
     /// Loads a share-partition without waiting for a fetch. It stays loaded until its dead letters
     /// are written. If there is no memory for it, the next fetch loads it.
     fn load_without_fetch(self: &Arc<Self>, key: &SharePartitionKey) -> Option<Attachment> {
-        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
+        let id = TopicIdPartition::from(key);
         let leader_epoch = id.state(&self.metadata.image())?.leader_epoch;
         if self.has_moved(id) {
             return None;
         }
         self.find_or_add_group(&key.group).attach(id, leader_epoch).ok()
-    }
-
-    /// Forgets a share-partition whose stored state has been replaced.
-    fn unload(&self, key: &SharePartitionKey) {
-        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
-        if let Some(group) = self.find_group(&key.group) {
-            group.reset(id);
-        }
     }
 
     fn try_grow(&self, permit: &mut BytePermit, bytes: usize) -> bool {

@@ -13,7 +13,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker_operations::coordinators::ShareStateError;
 use highwater_broker_partitions::partition::{FetchPurgatory, Hold, HoldReason};
 use highwater_broker_partitions::registry::Lookup;
 use highwater_coordinator::share_state::{SharePartitionKey, ShareState};
@@ -25,6 +24,7 @@ use tokio::sync::{Notify, watch};
 
 use super::acquisition::{Acquisitions, DeliveryCounts, Policy, UNFINISHED_RANGES_MAX};
 use super::group::Group;
+use super::state::ShareStateError;
 use super::{SharePartitionError, TopicIdPartition};
 use crate::dead_letters::Undeliverable;
 
@@ -346,7 +346,7 @@ impl SharePartition {
         };
         let delivery = &self.group.delivery;
         let kept = delivery.persistence.can_be_deposed().then(|| state.clone());
-        let result = delivery.coordinators.write_share_state(self.key(), state);
+        let result = delivery.states.write(self.key(), state);
         let number = WriteNumber(active.last_write.0 + 1);
         active.last_write = number;
         active.start_write.get_or_insert(number);
@@ -433,7 +433,7 @@ impl SharePartition {
             let state =
                 write.state.clone().expect("only a coordinator that can move gets a repeat");
             let state = ShareState { start_offset, ..state };
-            write.result = self.group.delivery.coordinators.write_share_state(self.key(), state);
+            write.result = self.group.delivery.states.write(self.key(), state);
         }
         Ok(())
     }

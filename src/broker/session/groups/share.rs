@@ -301,7 +301,7 @@ impl DescribableShareGroup {
     ) -> Result<Vec<Result<ShareOffset, FetchError>>, ShareGroupRequestError> {
         let broker = self.session.broker();
         let ids: Vec<_> = topics.iter().flat_map(DescribablePartitions::ids).collect();
-        let states = broker.coordinators.share_state_summaries(self.id.as_str(), &ids).await?;
+        let states = broker.share_delivery.states.summaries(self.id.as_str(), &ids).await?;
         let positions: Vec<_> =
             states.iter().map(|state| state.as_ref().and_then(SharePosition::of)).collect();
         let started = ids.iter().zip(&positions).filter(|(_, position)| position.is_some());

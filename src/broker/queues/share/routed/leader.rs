@@ -44,6 +44,7 @@ const ANY_RECORD: ShareFetchLimits = ShareFetchLimits {
 
 impl ShareDelivery {
     pub fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        self.states.add_routes(routes);
         routes.add(self, Self::serve_member);
         routes.add(self, Self::serve_failures);
         routes.add(self, |this, sender, request| this.serve_release(sender, request));

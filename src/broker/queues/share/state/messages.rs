@@ -1,5 +1,4 @@
-//! The requests between brokers about the state of share-partitions, which `share_peers` sends and
-//! serves.
+//! The requests between brokers about the state of share-partitions, which `peers` sends and serves.
 
 use std::sync::Arc;
 
@@ -8,11 +7,10 @@ use highwater_coordinator::runtime::{CallError, ShardRef};
 use highwater_coordinator::share_state::{
     Annotation, DeliveryState, SharePartitionKey, ShareState, ShareStateCommand, StateBatch,
 };
-use highwater_types::wire::wire_structs;
+use highwater_types::wire::{NoneAs, NoneIfNegative, wire_structs};
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
-use super::shards::CoordinatorError;
-use super::share_state::ShareStateError;
+use super::ShareStateError;
 
 /// The values of `CallShareState::operation`.
 const READ: i8 = 0;
@@ -83,22 +81,21 @@ wire_structs! {
     struct State {
         state_epoch: i32,
         leader_epoch: LeaderEpoch,
-        /// -1 for none, as is the count.
-        start_offset: i64,
-        delivery_complete_count: i32,
+        start_offset: Option<Offset> as NoneIfNegative,
+        delivery_complete_count: Option<i32> as NoneIfNegative,
         batches: Vec<Batch>,
     }
 
     struct Batch {
-        first: i64,
-        last: i64,
+        first: Offset,
+        last: Offset,
         state: i8,
         delivery_count: i16,
         annotation: Option<BatchAnnotation> [1..],
     }
 
     struct BatchAnnotation {
-        not_before: Timestamp,
+        not_before: Option<Timestamp> as NoneAs<-1>,
         reason: Option<String>,
     }
 }
@@ -163,14 +160,14 @@ impl CalledShareState {
             Err(ShareStateError::FencedStateEpoch) => FENCED_STATE_EPOCH,
             Err(ShareStateError::FencedLeaderEpoch) => FENCED_LEADER_EPOCH,
             Err(ShareStateError::UnknownPartition) => UNKNOWN_PARTITION,
-            Err(ShareStateError::Unavailable(CoordinatorError::Call(CallError::GivenUp))) => MOVED,
+            Err(error) if error.has_moved() => MOVED,
             Err(ShareStateError::Unavailable(_)) => UNAVAILABLE,
         };
         Self { error_code, state: result.ok().flatten().map(State::from) }
     }
 
     pub(super) fn into_result(self) -> Result<Option<ShareState>, ShareStateError> {
-        let unavailable = || CoordinatorError::Call(CallError::NotAvailable).into();
+        let unavailable = || CallError::NotAvailable.into();
         match self.error_code {
             SUCCESS => {
                 self.state.map(|state| state.into_share_state().ok_or_else(unavailable)).transpose()
@@ -179,7 +176,7 @@ impl CalledShareState {
             FENCED_STATE_EPOCH => Err(ShareStateError::FencedStateEpoch),
             FENCED_LEADER_EPOCH => Err(ShareStateError::FencedLeaderEpoch),
             UNKNOWN_PARTITION => Err(ShareStateError::UnknownPartition),
-            MOVED => Err(CoordinatorError::Call(CallError::GivenUp).into()),
+            MOVED => Err(CallError::GivenUp.into()),
             _ => Err(unavailable()),
         }
     }
@@ -200,8 +197,8 @@ impl From<Key> for SharePartitionKey {
 impl From<ShareState> for State {
     fn from(state: ShareState) -> Self {
         let batch = |batch: &StateBatch| Batch {
-            first: batch.first.get(),
-            last: batch.last.get(),
+            first: batch.first,
+            last: batch.last,
             state: batch.state as i8,
             delivery_count: batch.delivery_count,
             annotation: batch.annotation.as_deref().map(BatchAnnotation::from),
@@ -209,8 +206,8 @@ impl From<ShareState> for State {
         Self {
             state_epoch: state.state_epoch,
             leader_epoch: state.leader_epoch,
-            start_offset: state.start_offset.unwrap_or(Offset::NONE).get(),
-            delivery_complete_count: state.delivery_complete_count.unwrap_or(-1),
+            start_offset: state.start_offset,
+            delivery_complete_count: state.delivery_complete_count,
             batches: state.batches.iter().map(batch).collect(),
         }
     }
@@ -219,7 +216,7 @@ impl From<ShareState> for State {
 impl From<&Annotation> for BatchAnnotation {
     fn from(annotation: &Annotation) -> Self {
         Self {
-            not_before: annotation.not_before.unwrap_or(Timestamp::NONE),
+            not_before: annotation.not_before,
             reason: annotation.reason.as_deref().map(str::to_owned),
         }
     }
@@ -227,10 +224,7 @@ impl From<&Annotation> for BatchAnnotation {
 
 impl From<&BatchAnnotation> for Annotation {
     fn from(sent: &BatchAnnotation) -> Self {
-        Self {
-            not_before: Some(sent.not_before).filter(|time| *time != Timestamp::NONE),
-            reason: sent.reason.as_deref().map(Arc::from),
-        }
+        Self { not_before: sent.not_before, reason: sent.reason.as_deref().map(Arc::from) }
     }
 }
 
@@ -240,8 +234,8 @@ impl State {
         let batch = |batch: &Batch| {
             let state = *DELIVERY_STATES.get(usize::try_from(batch.state).ok()?)?;
             Some(StateBatch {
-                first: Offset::new(batch.first),
-                last: Offset::new(batch.last),
+                first: batch.first,
+                last: batch.last,
                 state,
                 delivery_count: batch.delivery_count,
                 annotation: batch.annotation.as_ref().map(|sent| Arc::new(sent.into())),
@@ -250,9 +244,8 @@ impl State {
         Some(ShareState {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
-            start_offset: (self.start_offset >= 0).then(|| Offset::new(self.start_offset)),
-            delivery_complete_count: Some(self.delivery_complete_count)
-                .filter(|delivery_complete_count| *delivery_complete_count >= 0),
+            start_offset: self.start_offset,
+            delivery_complete_count: self.delivery_complete_count,
             batches: self.batches.iter().map(batch).collect::<Option<_>>()?,
         })
     }

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use highwater_broker_operations::coordinators::{Coordinated, CoordinatorError};
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
-use highwater_broker_peers::PeerError;
 use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_peers::{PeerError, Routes};
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
 use highwater_coordinator::share_state::{
     SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
@@ -23,12 +24,13 @@ use highwater_env::Step;
 use highwater_observe::debug;
 use highwater_types::LeaderEpoch;
 
-use super::Coordinators;
-use super::shards::CoordinatorError;
-use super::share_messages::{
+use super::messages::{
     CallShareState, CalledShareState, FindDeadLetters, FoundDeadLetters, Key, ReloadShareState,
 };
-use super::share_state::{ShareStateError, StateFuture, result_without_topic};
+use super::{ShareStateError, StateFuture, StateStore, result_without_topic};
+
+/// The logger `highwater.broker.coordinators` selects these events.
+const LOG_TARGET: &str = "highwater::broker::coordinators::share_peers";
 
 /// Delays a failed read, in real time. Clients fetch again at once, and would otherwise spin while
 /// the coordinator changes.
@@ -39,16 +41,17 @@ const FAILED_READ_DELAY: Duration = Duration::from_millis(100);
 const DEAD_LETTER_KEYS_MAX: usize = 16_384;
 
 /// The sending side.
-impl Coordinators {
+impl StateStore {
     /// Sends a command to the coordinator of `name`. It is queued in order before this returns.
-    pub(super) fn route_share_state(
+    pub(super) fn route(
         &self,
         group_shard: Option<ShardRef>,
         name: &str,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
         let is_read = matches!(command, ShareStateCommand::Read { .. });
-        let addressed = CallShareState::of(command).zip(self.locate::<ShareStates>(name));
+        let addressed =
+            CallShareState::of(command).zip(self.coordinators.locate::<ShareStates>(name));
         let call = addressed.map(|(request, (broker, shard))| {
             let request = CallShareState { shard_epoch: shard.epoch, group_shard, ..request };
             self.router.call(broker, request)
@@ -57,7 +60,7 @@ impl Coordinators {
         Box::pin(async move {
             let result = match call {
                 Some(call) => call.await.map_err(|error| no_response(error).into()),
-                None => Err(given_up()),
+                None => Err(CallError::GivenUp.into()),
             };
             let result = result.and_then(CalledShareState::into_result);
             if is_read && matches!(result, Err(ShareStateError::Unavailable(_))) {
@@ -69,11 +72,11 @@ impl Coordinators {
 
     /// Returns the share-partitions of this broker that have unwritten dead letters or delayed
     /// records, and whether every shard has responded.
-    pub async fn find_unwritten_dead_letters(&self) -> (Vec<SharePartitionKey>, bool) {
-        let Some(brokers) = self.shards_by_broker::<ShareStates>() else {
+    pub(crate) async fn find_unwritten_dead_letters(&self) -> (Vec<SharePartitionKey>, bool) {
+        let Some(brokers) = self.coordinators.shards_by_broker::<ShareStates>() else {
             return (Vec::new(), false);
         };
-        let leader = self.settings.node_id;
+        let leader = self.node_id;
         let calls = brokers
             .into_iter()
             .map(|(broker, shards)| self.router.call(broker, FindDeadLetters { leader, shards }));
@@ -106,22 +109,34 @@ impl Coordinators {
 }
 
 /// The receiving side.
-impl Coordinators {
-    pub(super) fn serve_share_state(&self, request: CallShareState) -> Step<CalledShareState> {
-        let _admission = self.share_state.admission.lock();
+impl StateStore {
+    pub(crate) fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
+        routes.add(self, |this, _, request| this.serve_call(request));
+        routes.add(self, |this, _, request| this.serve_dead_letter_search(request));
+        // This one runs on a leader.
+        routes.add(self, |this, _, ReloadShareState { keys }| {
+            keys.into_iter().for_each(|key| this.unload(&key.into()));
+            Step::Now(true)
+        });
+    }
+
+    fn serve_call(&self, request: CallShareState) -> Step<CalledShareState> {
+        let _admission = self.admission.lock();
         let epoch = request.shard_epoch;
         let admitted = self.check_sender(&request);
-        let admitted = admitted.and_then(|()| request.into_command().ok_or_else(given_up));
+        let admitted =
+            admitted.and_then(|()| request.into_command().ok_or(CallError::GivenUp.into()));
         let (key, command) = match admitted {
             Ok(admitted) => admitted,
             Err(error) => return Step::Now(CalledShareState::of(Err(error))),
         };
-        let Some(index) = self.shard_of::<ShareStates>(&key.to_string()) else {
+        let Some(index) = self.coordinators.shard_of::<ShareStates>(&key.to_string()) else {
             return Step::Now(CalledShareState::of(result_without_topic(&command)));
         };
-        let reply = self.share_state.shards.call_in(ShardRef { index, epoch }, command);
+        let reply = ShareStates::coordinator(&self.coordinators)
+            .call_in(ShardRef { index, epoch }, command);
         Step::later(async move {
-            let result = async { Ok(reply.await.map_err(CoordinatorError::Call)??) };
+            let result = async { Ok(reply.await??) };
             CalledShareState::of(result.await)
         })
     }
@@ -131,8 +146,7 @@ impl Coordinators {
     fn check_sender(&self, request: &CallShareState) -> Result<(), ShareStateError> {
         let image = self.metadata.image();
         let CallShareState { key, state, group_shard, .. } = request;
-        let partition =
-            image.topic_by_id(key.topic_id).and_then(|topic| topic.partition(key.partition));
+        let partition = PartitionRef::new(key.topic_id, key.partition).state(&image);
         let is_of_leader = state.leader_epoch != LeaderEpoch::NONE;
         if is_of_leader && partition.is_some_and(|now| now.leader_epoch > state.leader_epoch) {
             return Err(ShareStateError::FencedLeaderEpoch);
@@ -141,10 +155,10 @@ impl Coordinators {
             let now = image.topic(CONSUMER_OFFSETS).and_then(|topic| topic.partition(shard.index));
             now.is_none_or(|now| now.leader_epoch != shard.epoch)
         };
-        if group_shard.is_some_and(has_left) { Err(given_up()) } else { Ok(()) }
+        if group_shard.is_some_and(has_left) { Err(CallError::GivenUp.into()) } else { Ok(()) }
     }
 
-    pub(super) fn serve_dead_letter_search(
+    fn serve_dead_letter_search(
         self: &Arc<Self>,
         FindDeadLetters { leader, shards }: FindDeadLetters,
     ) -> Step<FoundDeadLetters> {
@@ -152,31 +166,19 @@ impl Coordinators {
         let image = self.metadata.image();
         let visit = move |keys: &mut Vec<Key>, shard: &ShardView<'_, ShareStates>| {
             let found = shard.hard.with_held_records().filter(|key| {
-                let topic = image.topic_by_id(key.topic_id);
-                topic
-                    .and_then(|topic| topic.partition(key.partition))
-                    .is_some_and(|state| state.leader == leader)
+                let state = PartitionRef::new(key.topic_id, key.partition).state(&image);
+                state.is_some_and(|state| state.leader == leader)
             });
             keys.extend(found.map(Key::from).take(DEAD_LETTER_KEYS_MAX - keys.len()));
         };
         Step::later(async move {
-            let (keys, shards) = this.fold_each_of(&shards, Vec::new(), visit).await;
+            let (keys, shards) = this.coordinators.fold_each_of(&shards, Vec::new(), visit).await;
             FoundDeadLetters { is_complete: shards.iter().all(Result::is_ok), keys }
         })
-    }
-
-    /// Runs on a leader.
-    pub(super) fn serve_reload(&self, request: ReloadShareState) -> Step<bool> {
-        request.keys.into_iter().for_each(|key| self.notify_reset(&key.into()));
-        Step::Now(true)
     }
 }
 
 fn no_response(error: PeerError) -> CoordinatorError {
-    debug!(%error, "a request about the state of share-partitions has failed");
+    debug!(target: LOG_TARGET, %error, "a request about the state of share-partitions has failed");
     CallError::NotAvailable.into()
-}
-
-fn given_up() -> ShareStateError {
-    CoordinatorError::Call(CallError::GivenUp).into()
 }
