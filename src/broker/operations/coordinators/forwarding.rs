@@ -17,7 +17,7 @@ use highwater_coordinator::forwarding::{Forwarded, VERSION};
 use highwater_coordinator::groups::{GroupCommand, GroupShard};
 use highwater_coordinator::machine::Machine;
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
-use highwater_coordinator::transactions::{TransactionCommand, TransactionShard};
+use highwater_coordinator::transactions::TransactionShard;
 use highwater_env::{Backoff, BoxFuture, Step, off_thread};
 use highwater_observe::debug;
 use highwater_types::wire::{decode, encode, wire_structs};
@@ -128,12 +128,9 @@ impl Coordinators {
             return M::call(self, key, command);
         };
         let is_repeatable = M::is_repeatable(&command);
-        let request = CallShard {
-            subject: M::SUBJECT,
-            shard: ShardRef::default(),
-            key: key.to_owned(),
-            body: body.clone(),
-        };
+        let key = key.to_owned();
+        let request =
+            CallShard { subject: M::SUBJECT, key, body: body.clone(), ..CallShard::default() };
         let this = Arc::clone(self);
         Box::pin(async move {
             this.ensure_topic_of::<M>().finish().await?;
@@ -251,19 +248,19 @@ impl Coordinators {
         self: Arc<Self>,
         CallShard { shard, key, body, .. }: CallShard,
     ) -> BoxFuture<Result<Bytes, Failure>> {
-        let command = M::decode_command(&body).ok_or(CallError::NotAvailable.into());
-        let reply = match command.and_then(|command| self.check_owner::<M>(shard).map(|()| command))
-        {
-            Err(failure) => return Box::pin(ready(Err(failure))),
-            Ok(command) if M::is_repeatable(&command) => M::call(&self, &key, command),
-            Ok(command) => {
-                return Box::pin(async move {
-                    self.until_served::<M>(shard).await?;
-                    encode_reply::<M>(M::call(&self, &key, command)).await
-                });
-            }
+        let Some(command) = M::decode_command(&body) else {
+            return Box::pin(ready(Err(CallError::NotAvailable.into())));
         };
-        Box::pin(encode_reply::<M>(reply))
+        if let Err(failure) = self.check_owner::<M>(shard) {
+            return Box::pin(ready(Err(failure)));
+        }
+        if M::is_repeatable(&command) {
+            return Box::pin(encode_reply::<M>(M::call(&self, &key, command)));
+        }
+        Box::pin(async move {
+            self.until_served::<M>(shard).await?;
+            encode_reply::<M>(M::call(&self, &key, command)).await
+        })
     }
 
     async fn serve_listing<L: ReachableListing>(
@@ -321,12 +318,8 @@ impl Reachable for GroupShard {
 impl Reachable for TransactionShard {
     const SUBJECT: i8 = TRANSACTION_COMMAND;
 
-    fn call(
-        coordinators: &Arc<Coordinators>,
-        id: &str,
-        request: TransactionCommand,
-    ) -> Reply<Self> {
-        coordinators.transaction_call(id, request)
+    fn call(coordinators: &Arc<Coordinators>, id: &str, command: Self::Command) -> Reply<Self> {
+        coordinators.transaction_call(id, command)
     }
 }
 

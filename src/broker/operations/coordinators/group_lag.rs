@@ -20,7 +20,7 @@ use super::share_lag::{ShareGroupLag, SharePositions};
 /// The lag of all groups whose shards responded.
 #[derive(Debug, Default)]
 pub struct GroupLags {
-    /// The groups, ordered by id.
+    /// Ordered by id.
     pub groups: Vec<GroupLag>,
     /// The number of shards that responded.
     pub shards_active: usize,
@@ -36,7 +36,6 @@ pub struct GroupLag {
     pub group_type: &'static str,
     /// The state, as named by ListGroups.
     pub state: &'static str,
-    /// The number of members.
     pub members: usize,
     /// The committed offsets, ordered by topic and partition.
     pub partitions: Vec<PartitionLag>,

@@ -3,19 +3,23 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_peers::router::Reach;
-use highwater_config::{Layers, Overrides};
+use highwater_config::share::ShareSettings;
+use highwater_config::streams::StreamsSettings;
+use highwater_config::{BrokerSettings, Layers};
 use highwater_coordinator::Request;
 use highwater_coordinator::groups::{
     GroupCommand, GroupEffect, GroupReply, GroupSettings, GroupShard, MirrorCommand,
     PROTECT_POSITIONS, UNPACKED_GROUP_BYTES_MAX, VerifyTransaction, requests,
 };
 use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
-use highwater_coordinator::share::ShareGroups;
-use highwater_coordinator::streams::StreamsGroups;
+use highwater_coordinator::share::{MembershipSettings, ShareGroups, ShareSettingsSource};
+use highwater_coordinator::streams::{StreamsGroups, StreamsSettingsSource};
 use highwater_coordinator::transactions::Partitions;
 use highwater_env::{self as env, BoxFuture, Step};
+use highwater_metadata::{ConfigResource, Image};
 use highwater_observe::{CoordinatorOf, Counter};
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{PartitionIndex, TopicName, TopicPartition};
@@ -23,9 +27,8 @@ use highwater_types::{PartitionIndex, TopicName, TopicPartition};
 use super::Coordinators;
 use super::idle_offsets::ReadableOffsets;
 use super::regex_rights::DescribableTopics;
-use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
-use super::share_groups::BrokerShareSettings;
-use super::streams_groups::BrokerStreamsSettings;
+use super::shards::{Coordinated, CoordinatorError, CoordinatorParts, follow_metadata};
+use crate::admin::configs::BrokerConfigs;
 
 /// The feature whose level 1 enables the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
@@ -44,28 +47,27 @@ impl Coordinated for GroupShard {
 /// Creates the group coordinator.
 pub(super) fn start(
     parts: CoordinatorParts,
-    settings: Arc<GroupSettings>,
     streams_rebalances: Arc<Counter>,
 ) -> Arc<Coordinator<GroupShard>> {
-    let metrics = Arc::clone(&parts.context.metrics);
-    let authorizer = parts.context.metadata.authorizer().cloned();
-    let share_settings = Arc::new(BrokerShareSettings(Arc::clone(&parts.context.settings)));
-    let streams_settings = Arc::new(BrokerStreamsSettings(Arc::clone(&parts.context.settings)));
+    let Context { settings: broker, metadata, partitions, metrics, .. } = parts.context.clone();
+    let settings =
+        Arc::new(GroupSettings::of(broker.node_id, Layers::from_statics(&broker.statics)));
+    let authorizer = metadata.authorizer().cloned();
+    let group_configs = Arc::new(GroupConfigs(broker));
     // Consumers commit even when they are idle, and a store bills each write.
-    let commit_refresh_ms = match parts.context.partitions.deployment.disk_is_cache() {
+    let commit_refresh_ms = match partitions.deployment.disk_is_cache() {
         true => settings.offsets_retention_check_interval_ms,
         false => 0,
     };
-    let keeper = settings.keeps_idle_offsets.then(|| ReadableOffsets {
-        partitions: Arc::clone(&parts.context.partitions),
-        memory: Arc::clone(&parts.memory),
-    });
-    parts.start(
+    let keeper = settings
+        .keeps_idle_offsets
+        .then(|| ReadableOffsets { partitions, memory: Arc::clone(&parts.memory) });
+    let groups = parts.start(
         CoordinatorOf::Groups,
         move || {
-            let share = ShareGroups::new(Arc::clone(&share_settings) as _);
+            let share = ShareGroups::new(Arc::clone(&group_configs) as _);
             let streams = StreamsGroups::new(
-                Arc::clone(&streams_settings) as _,
+                Arc::clone(&group_configs) as _,
                 Arc::clone(&streams_rebalances),
             );
             let mut shard =
@@ -87,7 +89,37 @@ pub(super) fn start(
                 }
             }
         },
-    )
+    );
+    follow_metadata(&groups, &metadata, |before, after| {
+        !Arc::ptr_eq(&before.topics, &after.topics) || !Arc::ptr_eq(&before.configs, &after.configs)
+    });
+    groups
+}
+
+/// Resolves the settings of share groups and streams groups from their configs and the broker's.
+#[derive(Debug)]
+struct GroupConfigs(Arc<BrokerSettings>);
+
+impl ShareSettingsSource for GroupConfigs {
+    fn resolve(&self, image: &Image, group: &str) -> MembershipSettings {
+        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+        let configs = BrokerConfigs::at(&self.0, image);
+        let all = ShareSettings::resolve(configs.layers(), &overrides);
+        MembershipSettings {
+            session_timeout_ms: all.session_timeout_ms,
+            heartbeat_interval_ms: all.heartbeat_interval_ms,
+            assignment_interval_ms: all.assignment_interval_ms,
+            members_max: all.members_max,
+            new_topics_start_at_zero: configs.layers().flag(PROTECT_POSITIONS),
+        }
+    }
+}
+
+impl StreamsSettingsSource for GroupConfigs {
+    fn resolve(&self, image: &Image, group: &str) -> StreamsSettings {
+        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+        StreamsSettings::resolve(BrokerConfigs::at(&self.0, image).layers(), &overrides)
+    }
 }
 
 impl Coordinators {
@@ -165,25 +197,17 @@ impl Coordinators {
 
     /// Verifies a transactional offset commit with the transaction coordinator.
     fn verify_commit(self: Arc<Self>, shard: ShardRef, request: VerifyTransaction) {
-        let VerifyTransaction { effect_id, transactional_id, producer, version } = request;
-        let offsets_partition = TopicPartition {
-            topic: TopicName::new(CONSUMER_OFFSETS)
-                .expect("the name of the internal topic is valid"),
-            partition: shard.index,
-        };
-        let partitions = Partitions {
-            id: transactional_id,
-            producer,
-            partitions: vec![offsets_partition],
-            version,
-        };
+        let VerifyTransaction { effect_id, transactional_id: id, producer, version } = request;
+        let topic =
+            TopicName::new(CONSUMER_OFFSETS).expect("the name of the internal topic is valid");
+        let partitions = vec![TopicPartition { topic, partition: shard.index }];
+        let request = Partitions { id, producer, partitions, version };
         // Detached: the task ends when it has delivered the result, which the shard accepts at any
         // time.
         drop(env::spawn(async move {
-            let result = self.verify_transaction(partitions).await;
-            let producer = producer.id;
+            let verdict = self.verify_partitions(request).await.into_iter().collect();
             let verified =
-                GroupCommand::TransactionVerified { effect_id, producer, verdict: result };
+                GroupCommand::TransactionVerified { effect_id, producer: producer.id, verdict };
             // A shard that was unloaded in the meantime no longer has the pending request.
             let _ = self.groups.call_in(shard, verified).await;
         }));
@@ -221,8 +245,7 @@ impl Coordinators {
     }
 
     pub(super) fn is_protocol_enabled(&self, name: &str) -> bool {
-        let none = Overrides::new();
-        let protocols = self.settings.layers(&none, &none).list(REBALANCE_PROTOCOLS);
+        let protocols = Layers::from_statics(&self.settings.statics).list(REBALANCE_PROTOCOLS);
         protocols.iter().any(|protocol| protocol == name)
     }
 

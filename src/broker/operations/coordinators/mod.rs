@@ -40,8 +40,8 @@ use highwater_broker_partitions::persistence::Persistence;
 use highwater_broker_partitions::registry::PartitionRegistry;
 use highwater_broker_peers::Routes;
 use highwater_broker_peers::router::Router;
-use highwater_config::{BrokerSettings, Layers};
-use highwater_coordinator::groups::{GroupSettings, GroupShard};
+use highwater_config::BrokerSettings;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::runtime::{Coordinator, StateMemory};
 use highwater_coordinator::share_state::ShareStates;
 use highwater_coordinator::transactions::{TransactionSettings, TransactionShard};
@@ -116,7 +116,7 @@ impl Coordinators {
                 coordinators: Weak::clone(this),
             };
             let streams_rebalances = Arc::default();
-            let groups = start_groups(parts.clone(), &settings, Arc::clone(&streams_rebalances));
+            let groups = groups::start(parts.clone(), Arc::clone(&streams_rebalances));
             let share_states = share_groups::start(parts.clone());
             let transactions = transactions::start(
                 parts,
@@ -156,29 +156,4 @@ impl Coordinators {
         routes.add(self, |this, _, request| this.serve_outcomes(request));
         routes.add(self, |this, _, request| this.serve_shard_call(request));
     }
-}
-
-fn start_groups(
-    parts: CoordinatorParts,
-    settings: &BrokerSettings,
-    streams_rebalances: Arc<Counter>,
-) -> Arc<Coordinator<GroupShard>> {
-    let metadata = Arc::clone(&parts.context.metadata);
-    let layers = Layers::from_statics(&settings.statics);
-    let settings = Arc::new(GroupSettings::of(settings.node_id, layers));
-    let groups = groups::start(parts, settings, streams_rebalances);
-    subscribe_to_metadata(&metadata, &groups);
-    groups
-}
-
-/// Notifies the group coordinator when topics or configs change.
-fn subscribe_to_metadata(metadata: &MetadataStore, groups: &Arc<Coordinator<GroupShard>>) {
-    let groups = Arc::downgrade(groups);
-    metadata.subscribe(Box::new(move |before, after| {
-        let same = Arc::ptr_eq(&before.topics, &after.topics)
-            && Arc::ptr_eq(&before.configs, &after.configs);
-        if !same && let Some(groups) = groups.upgrade() {
-            groups.image_changed();
-        }
-    }));
 }

@@ -16,7 +16,7 @@ use super::Coordinators;
 
 /// Issues ids from the current block.
 #[derive(Debug)]
-pub struct ProducerIds {
+pub(super) struct ProducerIds {
     /// Never held across I/O.
     block: Mutex<Option<ProducerIdBlock>>,
     /// Held while a new block is written, so that concurrent callers reserve only one block.

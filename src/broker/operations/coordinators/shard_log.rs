@@ -24,6 +24,7 @@ use highwater_storage::remote::is_store_error;
 use highwater_types::{LeaderEpoch, PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
 use super::tenure::Tenure;
+use crate::admin::configs::BrokerConfigs;
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
 /// and recreated.
@@ -87,7 +88,10 @@ impl ShardLog for CoordinatorLog {
 
     fn replay(&self, visit: &mut dyn FnMut(Replayed<'_>)) -> Result<(), ShardLogError> {
         let read = self.read_entries(visit);
-        self.report_health(read.as_ref().err().filter(|_| self.is_served()));
+        match &read {
+            Err(error) if self.is_served() => self.report_health(Some(error)),
+            _ => self.report_health(None),
+        }
         read
     }
 
@@ -156,14 +160,11 @@ impl ShardLog for CoordinatorLog {
 
     fn message_bytes_max(&self) -> usize {
         let image = self.metadata.image();
-        let overrides = |resource| image.overrides(&resource);
-        let node = overrides(ConfigResource::Broker(self.settings.node_id));
-        let cluster = overrides(ConfigResource::ClusterDefault);
-        let topic = image
-            .topic(self.topic)
-            .map(|topic| overrides(ConfigResource::Topic(topic.name.clone())));
-        let layers = self.settings.layers(&node, &cluster);
-        let settings = TopicSettings::resolve(layers, &topic.unwrap_or_default());
+        let topic = image.topic(self.topic);
+        let overrides =
+            topic.map(|topic| image.overrides(&ConfigResource::Topic(topic.name.clone())));
+        let configs = BrokerConfigs::at(&self.settings, &image);
+        let settings = TopicSettings::resolve(configs.layers(), &overrides.unwrap_or_default());
         usize::try_from(settings.max_message_bytes).unwrap_or(0)
     }
 }

@@ -11,6 +11,7 @@ use highwater_coordinator::runtime::{
     CallError, Coordinator, Host, Inspected, ShardRef, ShardView, StateMemory,
 };
 use highwater_env::{BoxFuture, Step, off_thread};
+use highwater_metadata::{Image, MetadataStore};
 use highwater_observe::CoordinatorOf;
 use highwater_types::PartitionIndex;
 use parking_lot::Mutex;
@@ -55,6 +56,22 @@ impl CoordinatorParts {
     }
 }
 
+/// Notifies a coordinator of each new image that `concerns` it.
+pub(super) fn follow_metadata<M: Coordinated>(
+    coordinator: &Arc<Coordinator<M>>,
+    metadata: &MetadataStore,
+    concerns: fn(&Image, &Image) -> bool,
+) {
+    let coordinator = Arc::downgrade(coordinator);
+    metadata.subscribe(Box::new(move |before, after| {
+        if concerns(before, after)
+            && let Some(coordinator) = coordinator.upgrade()
+        {
+            coordinator.image_changed();
+        }
+    }));
+}
+
 /// A state machine for which the broker hosts a coordinator.
 pub trait Coordinated: Machine {
     /// The internal topic whose partitions store its shards.
@@ -67,14 +84,8 @@ pub trait Coordinated: Machine {
 /// Why a shard cannot be reached.
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {
-    /// The internal topic could not be created.
     #[error("{topic} cannot be created: {source}")]
-    NoTopic {
-        topic: &'static str,
-        /// The cause.
-        source: CreateTopicError,
-    },
-    /// The call to the shard failed.
+    NoTopic { topic: &'static str, source: CreateTopicError },
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -195,7 +206,7 @@ impl Coordinators {
 
     /// Returns the approximate memory of the shard that owns `name`, an upper bound for the state
     /// of `name`.
-    pub(super) fn state_bytes_of<M: Coordinated>(&self, name: &str) -> usize {
+    pub fn state_bytes_of<M: Coordinated>(&self, name: &str) -> usize {
         self.shard_of::<M>(name).map_or(0, |shard| M::coordinator(self).state_bytes(shard))
     }
 

@@ -11,22 +11,20 @@ use highwater_broker_partitions::internal_topics::SHARE_GROUP_STATE;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::Lookup;
 use highwater_broker_peers::router::Reach;
+use highwater_config::Layers;
 use highwater_config::share::ShareSettings;
-use highwater_config::{BrokerSettings, Layers};
-use highwater_coordinator::groups::{GroupCommand, PROTECT_POSITIONS, requests};
+use highwater_coordinator::groups::{GroupCommand, requests};
 use highwater_coordinator::runtime::{Coordinator, ShardRef};
-use highwater_coordinator::share::{
-    MembershipSettings, ShareGroupCommand, ShareSettingsSource, StateChanges, TopicIdPartition,
-};
+use highwater_coordinator::share::{ShareGroupCommand, StateChanges, TopicIdPartition};
 use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
 use highwater_coordinator::{GroupId, Request};
 use highwater_env::{BoxFuture, Step};
-use highwater_metadata::{ConfigResource, Image};
+use highwater_metadata::ConfigResource;
 use highwater_observe::CoordinatorOf;
 use highwater_types::Offset;
 
 use super::Coordinators;
-use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
+use super::shards::{Coordinated, CoordinatorError, CoordinatorParts, follow_metadata};
 use super::share_lag::SharePositions;
 use crate::admin::configs::BrokerConfigs;
 
@@ -61,33 +59,10 @@ pub(super) fn start(parts: CoordinatorParts) -> Arc<Coordinator<ShareStates>> {
         .int("share.coordinator.snapshot.update.records.per.snapshot");
     let machine = move || ShareStates::new(updates_per_snapshot.unsigned_abs());
     let shards = parts.start(CoordinatorOf::Groups, machine, Coordinators::run_share_effect);
-    let weak = Arc::downgrade(&shards);
-    metadata.subscribe(Box::new(move |before, after| {
-        if !Arc::ptr_eq(&before.removed_topics, &after.removed_topics)
-            && let Some(shards) = weak.upgrade()
-        {
-            shards.image_changed();
-        }
-    }));
+    follow_metadata(&shards, &metadata, |before, after| {
+        !Arc::ptr_eq(&before.removed_topics, &after.removed_topics)
+    });
     shards
-}
-
-#[derive(Debug)]
-pub(super) struct BrokerShareSettings(pub(super) Arc<BrokerSettings>);
-
-impl ShareSettingsSource for BrokerShareSettings {
-    fn resolve(&self, image: &Image, group: &str) -> MembershipSettings {
-        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
-        let configs = BrokerConfigs::at(&self.0, image);
-        let all = ShareSettings::resolve(configs.layers(), &overrides);
-        MembershipSettings {
-            session_timeout_ms: all.session_timeout_ms,
-            heartbeat_interval_ms: all.heartbeat_interval_ms,
-            assignment_interval_ms: all.assignment_interval_ms,
-            members_max: all.members_max,
-            new_topics_start_at_zero: configs.layers().flag(PROTECT_POSITIONS),
-        }
-    }
 }
 
 impl Coordinators {

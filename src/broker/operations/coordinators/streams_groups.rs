@@ -3,27 +3,13 @@
 use std::sync::Arc;
 
 use highwater_broker_peers::router::Reach;
-use highwater_config::BrokerSettings;
-use highwater_config::streams::StreamsSettings;
 use highwater_coordinator::Request;
 use highwater_coordinator::groups::{GroupCommand, requests};
-use highwater_coordinator::streams::{StreamsCommand, StreamsSettingsSource};
+use highwater_coordinator::streams::StreamsCommand;
 use highwater_env::BoxFuture;
-use highwater_metadata::{ConfigResource, Image};
 
 use super::Coordinators;
 use super::shards::CoordinatorError;
-use crate::admin::configs::BrokerConfigs;
-
-#[derive(Debug)]
-pub(super) struct BrokerStreamsSettings(pub(super) Arc<BrokerSettings>);
-
-impl StreamsSettingsSource for BrokerStreamsSettings {
-    fn resolve(&self, image: &Image, group: &str) -> StreamsSettings {
-        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
-        StreamsSettings::resolve(BrokerConfigs::at(&self.0, image).layers(), &overrides)
-    }
-}
 
 impl Coordinators {
     pub fn supports_streams_protocol(&self) -> bool {

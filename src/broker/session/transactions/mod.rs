@@ -264,7 +264,7 @@ impl Session {
 
     /// An estimated upper bound on the memory of a transaction, for sizing a response.
     pub fn transaction_state_bytes(&self, id: &str) -> usize {
-        self.broker().coordinators.transaction_state_bytes(id)
+        self.broker().coordinators.state_bytes_of::<TransactionShard>(id)
     }
 
     /// Writes transaction markers without involving the coordinator. Returns one result for each

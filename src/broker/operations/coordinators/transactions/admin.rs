@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_env::BoxFuture;
 use highwater_log::ActiveProducer;
-use highwater_types::{ProducerEpoch, TopicPartition, TransactionMarker};
+use highwater_types::{ProducerEpoch, ProducerIdAndEpoch, TopicPartition, TransactionMarker};
 
 use super::markers::WriteMarkerError;
 use crate::coordinators::Coordinators;
@@ -14,9 +14,7 @@ use crate::coordinators::Coordinators;
 /// One producer's entry in a WriteTxnMarkers request.
 #[derive(Clone, Debug)]
 pub struct WriteMarker {
-    /// The transaction marker to write.
     pub marker: TransactionMarker,
-    /// The partitions to write it to.
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -46,13 +44,11 @@ impl Coordinators {
         Box::pin(async move {
             let mut results = Vec::with_capacity(requested.len());
             for WriteMarker { marker, partitions } in &requested {
-                if marker.producer.id.get() < 0 || marker.producer.epoch == ProducerEpoch::NONE {
-                    results.push(
-                        partitions.iter().map(|_| Err(WriteMarkerError::NoProducer)).collect(),
-                    );
-                    continue;
-                }
-                results.push(coordinators.write_markers(marker, partitions).await);
+                let ProducerIdAndEpoch { id, epoch } = marker.producer;
+                results.push(match id.get() < 0 || epoch == ProducerEpoch::NONE {
+                    true => partitions.iter().map(|_| Err(WriteMarkerError::NoProducer)).collect(),
+                    false => coordinators.write_markers(marker, partitions).await,
+                });
             }
             results
         })

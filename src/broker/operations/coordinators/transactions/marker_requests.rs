@@ -102,7 +102,7 @@ impl Coordinators {
                 Some(Delay::Leadership(_)) | None => None,
             };
             // Only once, because a failed disk stays offline.
-            if let Some(error) = error.filter(|_| !has_warned) {
+            if !has_warned && let Some(error) = error {
                 has_warned = true;
                 warn!(id = request.id.as_str(), partitions = remaining.len(), %error, "failed to write a transaction marker; retrying");
             }
@@ -176,10 +176,7 @@ impl Coordinators {
     }
 
     /// Appends the markers to the partitions that this broker leads in the given epochs.
-    pub(in crate::coordinators) fn serve_markers(
-        &self,
-        request: AppendMarkers,
-    ) -> Step<Vec<MarkerOutcome>> {
+    pub(crate) fn serve_markers(&self, request: AppendMarkers) -> Step<Vec<MarkerOutcome>> {
         let image = self.metadata.image();
         let target = |&MarkedPartition { topic, index, leader_epoch }: &MarkedPartition| {
             let topic = image.topic_by_id(topic)?;
@@ -191,10 +188,8 @@ impl Coordinators {
                 MarkerTarget::new(lookup, topic.name.as_str(), index, Some(leader_epoch))
             })
         };
-        let targets = request
-            .partitions
-            .iter()
-            .map(|partition| target(partition).unwrap_or(MarkerTarget::UNKNOWN));
+        let targets =
+            request.partitions.iter().map(|at| target(at).unwrap_or(MarkerTarget::UNKNOWN));
         let appended = self.append_markers(&request.marker(), targets);
         let metadata = Arc::clone(&self.metadata);
         let outcome = move |(result, partition): (_, MarkedPartition)| match result {
@@ -218,7 +213,7 @@ fn stays_read_only(image: &Image, topic: TopicId) -> bool {
 /// Adds the leader epoch. Returns `None` if the partition no longer exists.
 fn current(image: &Image, partition: PartitionRef) -> Option<(PartitionRef, MarkedPartition)> {
     let PartitionRef { topic_id: topic, index } = partition;
-    let leader_epoch = image.topic_by_id(topic)?.partition(index)?.leader_epoch;
+    let leader_epoch = partition.state(image)?.leader_epoch;
     Some((partition, MarkedPartition { topic, index, leader_epoch }))
 }
 

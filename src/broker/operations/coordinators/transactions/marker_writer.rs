@@ -97,17 +97,10 @@ impl Coordinators {
                 Ok(_) | Err(CallError::GivenUp) => return,
                 Err(CallError::NotAvailable | CallError::Overloaded | CallError::NoMemory) => {}
             }
-            if !self.back_off(&mut backoff).await {
-                return;
+            tokio::select! {
+                () = backoff.wait(&*self.env.clock) => {}
+                () = self.shutdown.requested() => return,
             }
-        }
-    }
-
-    /// Waits before the next attempt. Returns false if the broker is shutting down.
-    async fn back_off(&self, backoff: &mut Backoff) -> bool {
-        tokio::select! {
-            () = backoff.wait(&*self.env.clock) => true,
-            () = self.shutdown.requested() => false,
         }
     }
 }

@@ -35,10 +35,8 @@ pub enum WriteMarkerError {
     /// UNKNOWN_TOPIC_OR_PARTITION: there is no transaction left to end.
     #[error("there is no such partition")]
     Gone,
-    /// The log could not be opened.
     #[error(transparent)]
     Open(#[from] OpenPartitionError),
-    /// The append failed.
     #[error(transparent)]
     Append(#[from] PartitionAppendError),
     /// The group coordinator's shard rejected the marker.
@@ -80,8 +78,8 @@ impl WriteMarkerError {
     /// producer or coordinator epoch.
     pub fn is_final(&self) -> bool {
         match self {
-            Self::Gone | Self::NoProducer | Self::Refused(MarkerError::ProducerEpoch) => true,
-            Self::Refused(MarkerError::CoordinatorFenced) => true,
+            Self::Gone | Self::NoProducer => true,
+            Self::Refused(MarkerError::ProducerEpoch | MarkerError::CoordinatorFenced) => true,
             Self::Append(PartitionAppendError::Retired | PartitionAppendError::ReadOnly(_)) => true,
             Self::Append(PartitionAppendError::Log(refusal)) => match refusal {
                 AppendError::InvalidProducerEpoch(_) | AppendError::CoordinatorFenced(_) => true,
@@ -189,7 +187,9 @@ impl Coordinators {
     fn start_marker_write(&self, marker: &MarkerAppend, target: MarkerTarget) -> MarkerWrite {
         if let Some(index) = target.group_shard {
             let shard = ShardRef { index, epoch: target.leader_epoch.unwrap_or(LeaderEpoch::NONE) };
-            return MarkerWrite::Group(self.write_group_marker(&marker.marker, shard));
+            let reply = self.groups.call_in(shard, GroupCommand::EndTransaction(marker.marker));
+            let written = async move { Ok(requests::EndTransaction::response(reply.await?)?) };
+            return MarkerWrite::Group(Box::pin(written));
         }
         let can_append_inline = match &target.lookup {
             Lookup::Open(open) => open.can_append_inline(0, self.env.clock.monotonic()),
@@ -201,15 +201,6 @@ impl Coordinators {
         } else {
             MarkerWrite::Blocking(target)
         }
-    }
-
-    fn write_group_marker(
-        &self,
-        marker: &TransactionMarker,
-        shard: ShardRef,
-    ) -> BoxFuture<Result<(), WriteMarkerError>> {
-        let reply = self.groups.call_in(shard, GroupCommand::EndTransaction(*marker));
-        Box::pin(async move { Ok(requests::EndTransaction::response(reply.await?)?) })
     }
 }
 
@@ -284,23 +275,24 @@ async fn write_results(writes: Vec<MarkerWrite>, waiter: Arc<SyncWaiter>) -> Mar
     waiter.completed().await;
     let mut results = Vec::with_capacity(writes.len());
     for write in writes {
-        results.push(write_result(write).await);
+        results.push(match write {
+            MarkerWrite::Done(outcome) => outcome,
+            MarkerWrite::Appended(partition, end) => check_synced(&partition, end),
+            MarkerWrite::Group(result) => result.await,
+            MarkerWrite::Blocking(_) => unreachable!("all blocking appends have completed"),
+        });
     }
     results
 }
 
-async fn write_result(write: MarkerWrite) -> Result<(), WriteMarkerError> {
-    match write {
-        MarkerWrite::Done(outcome) => outcome,
-        MarkerWrite::Appended(partition, end) if partition.synced_offset() >= end => Ok(()),
-        MarkerWrite::Appended(partition, _) if partition.is_released() => {
-            Err(WriteMarkerError::NotLeader)
-        }
-        MarkerWrite::Appended(partition, _) if partition.is_retired() => {
-            Err(WriteMarkerError::Gone)
-        }
-        MarkerWrite::Appended(..) => Err(WriteMarkerError::Offline),
-        MarkerWrite::Group(result) => result.await,
-        MarkerWrite::Blocking(_) => unreachable!("all blocking appends have completed"),
+fn check_synced(partition: &Partition, end: Offset) -> Result<(), WriteMarkerError> {
+    if partition.synced_offset() >= end {
+        Ok(())
+    } else if partition.is_released() {
+        Err(WriteMarkerError::NotLeader)
+    } else if partition.is_retired() {
+        Err(WriteMarkerError::Gone)
+    } else {
+        Err(WriteMarkerError::Offline)
     }
 }

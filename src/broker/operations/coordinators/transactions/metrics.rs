@@ -50,14 +50,15 @@ impl Coordinators {
         let longest_ms = i64::from(self.transaction_settings.transaction_max_timeout_ms);
         let late_before = self.env.clock.wall().get() - longest_ms - LATE_BUFFER_MS;
         let partitions = self.partitions.open_partitions();
-        let late = |partition: &&Arc<Partition>| is_late(partition, late_before);
-        partitions.iter().filter(late).count()
+        partitions.iter().filter(|partition| is_late(partition, late_before)).count()
     }
 }
 
 /// A transaction whose records have no timestamp is never late.
 fn is_late(partition: &Partition, late_before: i64) -> bool {
-    let has_open = partition.offsets().view.first_open.is_some();
-    let written = || partition.lock().log.oldest_transaction_last_write();
-    has_open && written().is_some_and(|at| at > Timestamp::new(0) && at.get() < late_before)
+    if partition.offsets().view.first_open.is_none() {
+        return false;
+    }
+    let written = partition.lock().log.oldest_transaction_last_write();
+    written.is_some_and(|at| at > Timestamp::new(0) && at.get() < late_before)
 }

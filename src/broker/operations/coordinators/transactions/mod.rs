@@ -25,26 +25,24 @@ mod verification_requests;
 use std::sync::Arc;
 
 use highwater_broker_partitions::internal_topics::TRANSACTION_STATE;
-use highwater_coordinator::Request;
 use highwater_coordinator::runtime::Coordinator;
+pub use highwater_coordinator::transactions::TRANSACTION_VERSION;
 use highwater_coordinator::transactions::{
-    Partitions, ProducerIdSource, TransactionCommand, TransactionError, TransactionReply,
-    TransactionSettings, TransactionShard, requests,
+    ProducerIdSource, TransactionCommand, TransactionReply, TransactionSettings, TransactionShard,
 };
 use highwater_env::{BoxFuture, Step};
 use highwater_observe::CoordinatorOf;
-use highwater_types::{PartitionIndex, TransactionVersion};
+use highwater_types::PartitionIndex;
 
+pub use self::admin::{DescribeProducersError, WriteMarker};
 pub(crate) use self::gate::Gate;
 pub(crate) use self::init_producer::LatestInits;
 pub(crate) use self::marker_writer::MarkerWriter;
+pub use self::markers::WriteMarkerError;
 pub use self::metrics::OpenTransactions;
 use super::Coordinators;
 use super::producer_ids::ProducerIds;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
-pub use admin::{DescribeProducersError, WriteMarker};
-pub use highwater_coordinator::transactions::TRANSACTION_VERSION;
-pub use markers::WriteMarkerError;
 
 impl Coordinated for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
@@ -103,63 +101,10 @@ impl Coordinators {
         self.call_each_shard_of::<TransactionShard>(command)
     }
 
-    /// Returns the approximate memory of the shard of a transactional id, an upper bound for the
-    /// id's own state.
-    pub fn transaction_state_bytes(&self, id: &str) -> usize {
-        self.state_bytes_of::<TransactionShard>(id)
-    }
-
     /// Returns the partition of `__transaction_state` that stores a transactional id, or `None` if
     /// the topic does not exist yet.
     pub fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
         self.shard_of::<TransactionShard>(id)
-    }
-
-    /// Adds partitions to a producer's open transaction (transaction version 2), or verifies that
-    /// they were added (version 1). This must precede the transaction's first write to them.
-    pub(crate) fn verify_transaction(
-        self: &Arc<Self>,
-        request: Partitions,
-    ) -> BoxFuture<Result<(), TransactionError>> {
-        let results = self.verify_partitions(request);
-        Box::pin(async move { results.await.into_iter().collect() })
-    }
-
-    /// Like [`Self::verify_transaction`], with one result per partition. In transaction version 1
-    /// the results are independent.
-    pub(crate) fn verify_partitions(
-        self: &Arc<Self>,
-        request: Partitions,
-    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        match self.locate::<TransactionShard>(request.id.as_str()) {
-            Some((broker, _)) if broker != self.settings.node_id => {
-                verification_requests::verify_at(&self.router, broker, &request)
-            }
-            _ => self.verify_locally(request),
-        }
-    }
-
-    fn verify_locally(
-        self: &Arc<Self>,
-        request: Partitions,
-    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        let id = request.id.clone();
-        let count = request.partitions.len();
-        let version = request.version;
-        let command = match version {
-            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(request),
-            TransactionVersion::V2 => TransactionCommand::AddPartitions(request),
-        };
-        let reply = self.transaction_call(id.as_str(), command);
-        Box::pin(async move {
-            let Ok(reply) = reply.await else {
-                return vec![Err(TransactionError::NotAvailable); count];
-            };
-            match version {
-                TransactionVersion::V1 => requests::VerifyPartitions::response(reply),
-                TransactionVersion::V2 => vec![requests::AddPartitions::response(reply); count],
-            }
-        })
     }
 
     /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.

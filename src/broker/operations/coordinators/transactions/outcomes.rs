@@ -80,8 +80,7 @@ impl Coordinators {
         let transactions = Vec::from_iter(queries.iter().map(OpenInPartition::of));
         let request = FindOutcomes { transactions, shards: Vec::new(), reads_logs: false };
         let mut views = self.ask_all_brokers(request).await;
-        let is_uncovered = |index: &usize| views[*index] != CoordinatorView::Covered;
-        let uncovered = Vec::from_iter((0..views.len()).filter(is_uncovered));
+        let uncovered = uncovered_in(&views);
         if !uncovered.is_empty() {
             let transactions = uncovered.iter().map(|index| OpenInPartition::of(&queries[*index]));
             let request =
@@ -93,14 +92,9 @@ impl Coordinators {
         views
     }
 
-    pub(in crate::coordinators) fn serve_outcomes(
-        self: &Arc<Self>,
-        request: FindOutcomes,
-    ) -> Step<Vec<i8>> {
+    pub(crate) fn serve_outcomes(self: &Arc<Self>, request: FindOutcomes) -> Step<Vec<i8>> {
         let queries: Option<_> = request.transactions.iter().map(OpenInPartition::parse).collect();
         let Some(queries) = queries else { return Step::Now(Vec::new()) };
-        let code_of =
-            |view| (0..).zip(VIEWS).find(|entry| entry.1 == view).map_or(0, |entry| entry.0);
         let shards = request.shards;
         let this = Arc::clone(self);
         Step::later(async move {
@@ -108,7 +102,7 @@ impl Coordinators {
                 true => this.find_in(&shards, queries, |_| None).await,
                 false => this.find_covered(&shards, queries).await,
             };
-            views.into_iter().map(code_of).collect()
+            views.into_iter().map(CoordinatorView::code).collect()
         })
     }
 
@@ -139,8 +133,7 @@ impl Coordinators {
         previous_marker: impl Fn(usize) -> Option<Timestamp> + Send + 'static,
     ) -> Vec<CoordinatorView> {
         let mut views = self.find_covered(shards, queries.clone()).await;
-        let is_uncovered = |index: &usize| views[*index] != CoordinatorView::Covered;
-        let uncovered = Vec::from_iter((0..views.len()).filter(is_uncovered));
+        let uncovered = uncovered_in(&views);
         if uncovered.is_empty() {
             return views;
         }
@@ -183,7 +176,15 @@ impl Coordinators {
     }
 }
 
+fn uncovered_in(views: &[CoordinatorView]) -> Vec<usize> {
+    (0..views.len()).filter(|index| views[*index] != CoordinatorView::Covered).collect()
+}
+
 impl CoordinatorView {
+    fn code(self) -> i8 {
+        (0..).zip(VIEWS).find(|(_, view)| *view == self).map_or(0, |(code, _)| code)
+    }
+
     fn from_code(code: i8) -> Option<Self> {
         VIEWS.get(usize::try_from(code).ok()?).copied()
     }

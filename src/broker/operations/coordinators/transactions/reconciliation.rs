@@ -97,16 +97,11 @@ impl Reconciler {
             let held = waiting.iter().filter(|unresolved| unresolved.holds_producer);
             let held = held.map(|unresolved| unresolved.recovered.producer).collect();
             self.coordinators.transaction_gate.send_replace(Gate::OpenExceptFor(held));
-            let is_idle = waiting.is_empty();
-            let retry = async {
-                match is_idle {
-                    true => std::future::pending().await,
-                    false => clock.sleep_until(retry_at).await,
-                }
-            };
             let due = tokio::select! {
                 added = recovered.take() => added.into_iter().filter_map(Unresolved::new).collect(),
-                () = retry => std::mem::take(&mut waiting),
+                () = async { clock.sleep_until(retry_at).await }, if !waiting.is_empty() => {
+                    std::mem::take(&mut waiting)
+                }
             };
             if waiting.is_empty() {
                 retry_at = clock.monotonic() + RETRY_INTERVAL;

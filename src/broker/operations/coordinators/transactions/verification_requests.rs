@@ -1,4 +1,4 @@
-//! Transaction verification (KIP-890) by a partition leader that is not the coordinator.
+//! Transaction verification (KIP-890), also by a partition leader that is not the coordinator.
 //!
 //! A response may be outdated when it arrives. As on a single node, the verification guard covers
 //! that: the leader takes it before it sends the request, and any marker invalidates it. A deposed
@@ -7,16 +7,15 @@
 use std::sync::Arc;
 
 use highwater_broker_peers::PeerRequest;
-use highwater_broker_peers::router::Router;
-use highwater_coordinator::TransactionalId;
 use highwater_coordinator::forwarding::NamedPartition;
-use highwater_coordinator::transactions::{Partitions, TransactionError};
+use highwater_coordinator::transactions::{
+    Partitions, TransactionCommand, TransactionError, TransactionShard, requests,
+};
+use highwater_coordinator::{Request, TransactionalId};
 use highwater_env::{BoxFuture, Step};
 use highwater_types::error_code::ErrorCode;
 use highwater_types::wire::wire_structs;
-use highwater_types::{
-    BrokerId, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
-};
+use highwater_types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
 use crate::coordinators::Coordinators;
 
@@ -37,26 +36,51 @@ impl PeerRequest for VerifyPartitions {
     type Response = Vec<ErrorCode>;
 }
 
-/// Every failure of the call is [`TransactionError::NotAvailable`], which the producer retries.
-pub(super) fn verify_at(
-    router: &Router,
-    coordinator: BrokerId,
-    request: &Partitions,
-) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-    let count = request.partitions.len();
-    let response = router.call(coordinator, VerifyPartitions::new(request));
-    Box::pin(async move {
-        match response.await {
-            Ok(codes) if codes.len() == count => {
-                codes.into_iter().map(TransactionError::check_error_code).collect()
-            }
-            _ => vec![Err(TransactionError::NotAvailable); count],
-        }
-    })
-}
+type Verdicts = BoxFuture<Vec<Result<(), TransactionError>>>;
 
 impl Coordinators {
-    pub(in crate::coordinators) fn serve_verification(
+    /// Adds partitions to a producer's open transaction (transaction version 2), or verifies that
+    /// they were added (version 1). This must precede the transaction's first write to them.
+    /// Returns one result per partition; in version 1 they are independent.
+    pub(crate) fn verify_partitions(self: &Arc<Self>, request: Partitions) -> Verdicts {
+        let coordinator = match self.locate::<TransactionShard>(request.id.as_str()) {
+            Some((broker, _)) if broker != self.settings.node_id => broker,
+            _ => return self.verify_locally(request),
+        };
+        let count = request.partitions.len();
+        let response = self.router.call(coordinator, VerifyPartitions::new(&request));
+        Box::pin(async move {
+            match response.await {
+                Ok(codes) if codes.len() == count => {
+                    codes.into_iter().map(TransactionError::check_error_code).collect()
+                }
+                // The producer retries this.
+                _ => vec![Err(TransactionError::NotAvailable); count],
+            }
+        })
+    }
+
+    fn verify_locally(self: &Arc<Self>, request: Partitions) -> Verdicts {
+        let id = request.id.clone();
+        let count = request.partitions.len();
+        let version = request.version;
+        let command = match version {
+            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(request),
+            TransactionVersion::V2 => TransactionCommand::AddPartitions(request),
+        };
+        let reply = self.transaction_call(id.as_str(), command);
+        Box::pin(async move {
+            let Ok(reply) = reply.await else {
+                return vec![Err(TransactionError::NotAvailable); count];
+            };
+            match version {
+                TransactionVersion::V1 => requests::VerifyPartitions::response(reply),
+                TransactionVersion::V2 => vec![requests::AddPartitions::response(reply); count],
+            }
+        })
+    }
+
+    pub(crate) fn serve_verification(
         self: &Arc<Self>,
         request: VerifyPartitions,
     ) -> Step<Vec<ErrorCode>> {
