@@ -1,9 +1,12 @@
-//! The cluster information that clients receive: the node's address, authorized operations and
-//! partition leadership.
+//! What clients learn about the cluster: authorized operations and the leadership of partitions.
 
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_metadata::replicas::ReplicaPlacer;
 use highwater_metadata::{Image, PartitionState};
+use highwater_security::acl::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+    IdempotentWrite, Read, Write,
+};
 use highwater_types::BrokerId;
 
 use super::Admin;
@@ -14,60 +17,24 @@ pub const OPERATIONS_NOT_REQUESTED: i32 = i32::MIN;
 /// All operations on a topic, one bit per Kafka `AclOperation` code
 /// (`AclEntry.supportedOperations`).
 pub const TOPIC_OPERATIONS: i32 =
-    bits(&[READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
+    bits(&[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]);
 
-pub const CLUSTER_OPERATIONS: i32 = bits(&[
-    CREATE,
-    ALTER,
-    DESCRIBE,
-    CLUSTER_ACTION,
-    DESCRIBE_CONFIGS,
-    ALTER_CONFIGS,
-    IDEMPOTENT_WRITE,
-]);
+pub const CLUSTER_OPERATIONS: i32 =
+    bits(&[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]);
 
-pub const GROUP_OPERATIONS: i32 = bits(&[READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
+pub const GROUP_OPERATIONS: i32 = bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]);
 
-const READ: u32 = 3;
-const WRITE: u32 = 4;
-const CREATE: u32 = 5;
-const DELETE: u32 = 6;
-const ALTER: u32 = 7;
-const DESCRIBE: u32 = 8;
-const CLUSTER_ACTION: u32 = 9;
-const DESCRIBE_CONFIGS: u32 = 10;
-const ALTER_CONFIGS: u32 = 11;
-const IDEMPOTENT_WRITE: u32 = 12;
-
-const fn bits(operations: &[u32]) -> i32 {
+const fn bits(operations: &[Operation]) -> i32 {
     let mut sum = 0;
     let mut index = 0;
     while index < operations.len() {
-        sum |= 1 << operations[index];
+        sum |= 1 << operations[index].code();
         index += 1;
     }
     sum
 }
 
-/// The address at which clients reach this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Endpoint<'a> {
-    /// The host name or IP address.
-    pub host: &'a str,
-    pub port: u16,
-}
-
 impl Admin {
-    /// Returns the advertised address for clients that connected to this listener.
-    pub fn endpoint(&self, listener: usize) -> Endpoint<'_> {
-        let listener = &self.settings.listeners[listener];
-        let port = match listener.advertised_port {
-            0 => listener.port,
-            advertised => advertised,
-        };
-        Endpoint { host: &listener.advertised_host, port }
-    }
-
     /// Returns the leadership of a partition. A single node leads it only if its log directory is
     /// online.
     pub fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
@@ -76,11 +43,7 @@ impl Admin {
         }
         let node = self.settings.node_id;
         let is_online = self.partitions.placement().is_available(partition.directory_of(node));
-        leadership(
-            node,
-            partition,
-            if is_online { DirectoryState::Online } else { DirectoryState::Offline },
-        )
+        PartitionLeadership::of(partition, |broker| broker == node && is_online)
     }
 
     /// Returns the number of registered brokers; 1 on a single node.
@@ -97,20 +60,7 @@ impl Admin {
 
 /// Computes a partition's leadership from the registrations of the brokers.
 pub fn leadership_in_cluster(image: &Image, partition: &PartitionState) -> PartitionLeadership {
-    let is_live = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
-    let led = is_live(partition.leader);
-    PartitionLeadership {
-        state: if led { LeaderState::Led } else { LeaderState::NoLeader },
-        leader: if led { partition.leader } else { NO_LEADER },
-        offline_replicas: partition.replicas.iter().copied().filter(|&id| !is_live(id)).collect(),
-    }
-}
-
-/// The state of a partition's log directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DirectoryState {
-    Online,
-    Offline,
+    PartitionLeadership::of(partition, |id| image.broker(id).is_some_and(|broker| !broker.fenced))
 }
 
 /// The leadership of a partition. A single node counts as the only live broker.
@@ -132,18 +82,15 @@ pub enum LeaderState {
     NoLeader,
 }
 
-/// Computes a partition's leadership, given that `node` is the only live broker.
-fn leadership(
-    node: BrokerId,
-    partition: &PartitionState,
-    directory: DirectoryState,
-) -> PartitionLeadership {
-    let is_online = |replica: BrokerId| replica == node && directory == DirectoryState::Online;
-    let led = partition.leader == node && is_online(node);
-    PartitionLeadership {
-        state: if led { LeaderState::Led } else { LeaderState::NoLeader },
-        leader: if led { node } else { BrokerId::new(-1) },
-        offline_replicas: partition.replicas.iter().copied().filter(|&b| !is_online(b)).collect(),
+impl PartitionLeadership {
+    fn of(partition: &PartitionState, is_online: impl Fn(BrokerId) -> bool) -> Self {
+        let is_led = is_online(partition.leader);
+        let replicas = partition.replicas.iter().copied();
+        Self {
+            state: if is_led { LeaderState::Led } else { LeaderState::NoLeader },
+            leader: if is_led { partition.leader } else { NO_LEADER },
+            offline_replicas: replicas.filter(|id| !is_online(*id)).collect(),
+        }
     }
 }
 
@@ -182,7 +129,7 @@ mod tests {
     fn a_partition_led_by_another_node_has_no_leader() {
         let node = BrokerId::new(1);
         let leadership =
-            |node, partition: &PartitionState| leadership(node, partition, DirectoryState::Online);
+            |node, partition: &PartitionState| PartitionLeadership::of(partition, |id| id == node);
         assert_eq!(leadership(node, &partition(1, &[1])).state, LeaderState::Led);
         let elsewhere = leadership(node, &partition(2, &[2, 1]));
         assert_eq!(elsewhere.state, LeaderState::NoLeader);
@@ -194,7 +141,7 @@ mod tests {
     #[test]
     fn a_partition_in_a_directory_that_failed_has_no_leader_and_an_offline_replica() {
         let node = BrokerId::new(1);
-        let offline = leadership(node, &partition(1, &[1]), DirectoryState::Offline);
+        let offline = PartitionLeadership::of(&partition(1, &[1]), |_| false);
         assert_eq!(offline.state, LeaderState::NoLeader);
         assert_eq!(offline.leader, BrokerId::new(-1));
         assert_eq!(offline.offline_replicas, [node]);

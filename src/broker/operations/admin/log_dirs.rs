@@ -1,8 +1,7 @@
-//! DescribeLogDirs and AlterReplicaLogDirs: the use of the log directories, and moves between them.
-//!
-//! AlterReplicaLogDirs: validates a request and starts the move (Kafka's
-//! `ReplicaManager.alterReplicaLogDirs`).
+//! DescribeLogDirs and AlterReplicaLogDirs: the use of the log directories, and the start of moves
+//! between them (Kafka's `ReplicaManager.alterReplicaLogDirs`).
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,7 +21,6 @@ pub enum MoveRequestError {
     /// The name of the `-future` directory would exceed the file system's limit.
     #[error("the topic name is too long")]
     NameTooLong,
-    /// The directory is not in `log.dirs`.
     #[error("the log directory is not in log.dirs")]
     NoSuchDirectory,
     /// The partition does not exist. If it is created before the broker restarts, it is placed in
@@ -122,6 +120,53 @@ impl Admin {
         }
         Ok(Arc::clone(found))
     }
+
+    /// Returns the disk usage of every log directory. Blocks.
+    pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
+        self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()
+    }
+
+    fn usage_of(&self, directory: &Arc<LogDir>) -> DirectoryUsage {
+        let open = self.partitions.open_partitions().into_iter();
+        let open = open.filter(|partition| Arc::ptr_eq(&partition.directory(), directory));
+        let mut sizes: BTreeMap<_, _> =
+            open.map(|log| (log.name(), log.offsets().view.size_bytes())).collect();
+        for name in self.partitions.found_in(directory) {
+            sizes.entry(name).or_insert_with_key(|name| {
+                let path = directory.path().join(name.to_string());
+                // A directory that cannot be listed is reported as empty rather than omitted.
+                size_on_disk(self.env.files.as_ref(), &path).unwrap_or(0)
+            });
+        }
+        let current = sizes.into_iter().map(|(name, bytes)| PartitionUsage::current(name, bytes));
+        DirectoryUsage {
+            // Absolute, as in Kafka: tools compare it with absolute paths, and have a different
+            // working directory.
+            path: std::path::absolute(directory.path())
+                .unwrap_or_else(|_| directory.path().to_owned()),
+            id: directory.id(),
+            offline: directory.is_offline(),
+            space: self.env.files.space(directory.path()).ok(),
+            partitions: current.chain(self.future_logs_in(directory)).collect(),
+        }
+    }
+
+    fn future_logs_in(&self, directory: &Arc<LogDir>) -> Vec<PartitionUsage> {
+        let incoming_moves =
+            self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
+        let usage = incoming_moves.map(|job| {
+            let name = job.name().clone();
+            let lookup = self.partitions.find_by_name(name.topic.as_str(), name.partition);
+            let copy_lag = match lookup {
+                Lookup::Open(partition) => {
+                    Some((partition.offsets().view.log_end.get() - job.copied_to().get()).max(0))
+                }
+                Lookup::Closed(_) | Lookup::Unknown => None,
+            };
+            PartitionUsage { name, bytes: job.copied_bytes(), copy_lag, is_future: true }
+        });
+        usage.collect()
+    }
 }
 
 impl From<OpenPartitionError> for MoveRequestError {
@@ -163,61 +208,8 @@ pub struct PartitionUsage {
     pub is_future: bool,
 }
 
-impl Admin {
-    /// Returns the disk usage of every log directory. Blocks.
-    pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
-        self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()
+impl PartitionUsage {
+    pub fn current(name: TopicPartition, bytes: u64) -> Self {
+        Self { name, bytes, copy_lag: Some(0), is_future: false }
     }
-
-    fn usage_of(&self, directory: &Arc<LogDir>) -> DirectoryUsage {
-        let mut sizes: std::collections::BTreeMap<TopicPartition, u64> = self
-            .partitions
-            .open_partitions()
-            .into_iter()
-            .filter(|partition| Arc::ptr_eq(&partition.directory(), directory))
-            .map(|partition| (partition.name(), partition.offsets().view.size_bytes()))
-            .collect();
-        for name in self.partitions.found_in(directory) {
-            sizes.entry(name).or_insert_with_key(|name| {
-                let path = directory.path().join(name.to_string());
-                // A directory that cannot be listed is reported as empty rather than omitted.
-                size_on_disk(self.env.files.as_ref(), &path).unwrap_or(0)
-            });
-        }
-        DirectoryUsage {
-            // Absolute, as in Kafka: tools compare it with absolute paths, and have a different
-            // working directory.
-            path: std::path::absolute(directory.path())
-                .unwrap_or_else(|_| directory.path().to_owned()),
-            id: directory.id(),
-            offline: directory.is_offline(),
-            space: self.env.files.space(directory.path()).ok(),
-            partitions: sizes
-                .into_iter()
-                .map(current_log_usage)
-                .chain(self.future_logs_in(directory))
-                .collect(),
-        }
-    }
-
-    fn future_logs_in(&self, directory: &Arc<LogDir>) -> Vec<PartitionUsage> {
-        let incoming_moves =
-            self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
-        let usage = incoming_moves.map(|job| {
-            let name = job.name().clone();
-            let log_end_offset =
-                match self.partitions.find_by_name(name.topic.as_str(), name.partition) {
-                    Lookup::Open(partition) => Some(partition.offsets().view.log_end),
-                    Lookup::Closed(_) | Lookup::Unknown => None,
-                };
-            let copy_lag = log_end_offset
-                .map(|log_end_offset| (log_end_offset.get() - job.copied_to().get()).max(0));
-            PartitionUsage { name, bytes: job.copied_bytes(), copy_lag, is_future: true }
-        });
-        usage.collect()
-    }
-}
-
-fn current_log_usage((name, bytes): (TopicPartition, u64)) -> PartitionUsage {
-    PartitionUsage { name, bytes, copy_lag: Some(0), is_future: false }
 }

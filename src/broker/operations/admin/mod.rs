@@ -2,7 +2,7 @@
 //!
 //! - `topics`: CreateTopics, DeleteTopics, CreatePartitions and automatic topic creation.
 //! - `configs`: DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
-//! - `cluster`: endpoints, partition leadership and authorized operations.
+//! - `cluster`: partition leadership and authorized operations.
 //! - `log_dirs`: DescribeLogDirs and AlterReplicaLogDirs.
 
 pub mod cluster;

@@ -41,9 +41,7 @@ impl Session {
                     && !stored.contains(&name)
                     && let Some(directory) = self.assigned(&mut directories, state)
                 {
-                    let empty =
-                        PartitionUsage { name, bytes: 0, copy_lag: Some(0), is_future: false };
-                    directory.partitions.push(empty);
+                    directory.partitions.push(PartitionUsage::current(name, 0));
                 }
             }
         }

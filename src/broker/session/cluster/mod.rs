@@ -97,9 +97,14 @@ impl Session {
     /// This broker, with the advertised address of the caller's listener. An HTTP caller gets the
     /// address of the first Kafka listener.
     pub fn node(&self) -> Node<'_> {
-        let endpoint = self.broker().admin().endpoint(self.listener_index());
-        let rack = self.broker().settings.broker_rack.as_deref();
-        Node { id: self.node_id(), host: endpoint.host, port: endpoint.port, rack }
+        let settings = &self.broker().settings;
+        let listener = &settings.listeners[self.listener_index()];
+        let port = match listener.advertised_port {
+            0 => listener.port,
+            advertised => advertised,
+        };
+        let rack = settings.broker_rack.as_deref();
+        Node { id: self.node_id(), host: &listener.advertised_host, port, rack }
     }
 
     pub fn topology<'a>(&'a self, metadata: &'a MetadataView) -> Topology<'a> {

@@ -4,7 +4,7 @@
 //! The checks, their order and their messages are those of Kafka's `ConfigAdminManager`,
 //! `ConfigurationControlManager` and `ControllerConfigurationValidator`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use highwater_broker_partitions::internal_topics::is_internal;
 use highwater_config::{
@@ -16,8 +16,7 @@ use highwater_config::{
 use highwater_metadata::{
     Addition, ChangeError, ConfigChange, ConfigResource, Image, ReadOnlyTopic,
 };
-use highwater_observe as observe;
-use highwater_observe::warn;
+use highwater_observe::{self as observe, warn};
 use highwater_security::tls::Prepared;
 use highwater_types::{BrokerId, Timestamp, TopicName};
 
@@ -25,8 +24,9 @@ use super::change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
     VALUE_BYTES_MAX,
 };
-use super::{BrokerConfigs, loggers, tls};
-use super::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
+use super::{
+    BrokerConfigs, NotThisBroker, ResourceName, ResourceType, broker_resource, loggers, tls,
+};
 use crate::admin::{Admin, Mode};
 use crate::telemetry::{InvalidSubscription, Subscription};
 
@@ -159,10 +159,12 @@ fn ineffective(
     config::ineffective_overrides(settings, set, find_setting)
 }
 
+type Planned = Result<Vec<ConfigChange>, AlterConfigError>;
+
 /// A resource and the metadata changes that it needs.
 pub(super) struct PlannedChange {
     pub(super) resource: ResourceName,
-    pub(super) result: Result<Vec<ConfigChange>, AlterConfigError>,
+    pub(super) result: Planned,
     log_levels: Vec<loggers::LevelChange>,
 }
 
@@ -200,7 +202,7 @@ impl ChangePlanner<'_> {
         planned
     }
 
-    fn plan_one(&self, change: &ResourceChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn plan_one(&self, change: &ResourceChange) -> Planned {
         let name = &change.resource.name;
         match change.resource.kind {
             ResourceType::Topic => self.topic(name, &change.change),
@@ -211,9 +213,9 @@ impl ChangePlanner<'_> {
         }
     }
 
-    fn topic(&self, name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn topic(&self, name: &str, change: &KeyChange) -> Planned {
         let current_overrides = match TopicName::new(name) {
-            Ok(name) => self.image.overrides(&topic_resource(&name)),
+            Ok(name) => self.image.overrides(&ConfigResource::Topic(name)),
             Err(_) => Default::default(),
         };
         let mut after = apply_change(&current_overrides, change, config::table::topic)?;
@@ -242,14 +244,10 @@ impl ChangePlanner<'_> {
         if self.image.topic(name).is_none() {
             return Err(AlterConfigError::UnknownTopic(topic));
         }
-        Ok(diff_overrides(&topic_resource(&topic), &current_overrides, &after))
+        Ok(diff_overrides(&ConfigResource::Topic(topic), &current_overrides, &after))
     }
 
-    fn broker(
-        &self,
-        name: &str,
-        change: &KeyChange,
-    ) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn broker(&self, name: &str, change: &KeyChange) -> Planned {
         let resource = self.broker_resource(name)?;
         let scope = match resource {
             ConfigResource::ClusterDefault => BrokerScope::All,
@@ -266,7 +264,7 @@ impl ChangePlanner<'_> {
     }
 
     /// A group need not exist to have configs.
-    fn group(&self, name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn group(&self, name: &str, change: &KeyChange) -> Planned {
         let resource = ConfigResource::Group(name.to_owned());
         let current_overrides = self.image.overrides(&resource);
         let after = apply_change(&current_overrides, change, config::table::group)?;
@@ -278,11 +276,7 @@ impl ChangePlanner<'_> {
     }
 
     /// A subscription exists while it has a config. As in Kafka, APPEND and SUBTRACT are rejected.
-    fn subscription(
-        &self,
-        name: &str,
-        change: &KeyChange,
-    ) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn subscription(&self, name: &str, change: &KeyChange) -> Planned {
         let resource = ConfigResource::ClientMetrics(name.to_owned());
         let current_overrides = self.image.overrides(&resource);
         let after = apply_change(&current_overrides, change, |_| None)?;
@@ -303,11 +297,7 @@ impl ChangePlanner<'_> {
     }
 
     /// A log level is not stored, so it needs no records.
-    fn loggers(
-        &self,
-        name: &str,
-        change: &KeyChange,
-    ) -> Result<Vec<ConfigChange>, AlterConfigError> {
+    fn loggers(&self, name: &str, change: &KeyChange) -> Planned {
         if self.broker_resource(name)? == ConfigResource::ClusterDefault {
             return Err(AlterConfigError::BrokerNotANumber(String::new()));
         }
@@ -338,33 +328,23 @@ pub fn check_shapes(resources: &[ResourceChange]) -> Vec<Result<(), AlterConfigE
     shapes.collect()
 }
 
-fn check_unique_keys<'a>(
-    mut keys: impl Iterator<Item = &'a String>,
-) -> Result<(), AlterConfigError> {
-    let mut seen = HashSet::new();
-    match keys.all(|key| seen.insert(key)) {
-        true => Ok(()),
-        false => Err(AlterConfigError::DuplicateKeys),
-    }
-}
-
 /// Runs the checks that apply to every resource type.
 fn check_keys(change: &KeyChange) -> Result<(), AlterConfigError> {
-    match change {
+    let mut seen = HashSet::new();
+    if !change.keys().all(|key| seen.insert(key)) {
+        return Err(AlterConfigError::DuplicateKeys);
+    }
+    let nulls: Vec<&str> = match change {
         KeyChange::Incremental(changes) => {
-            check_unique_keys(changes.iter().map(|(key, _)| key))?;
-            check_no_nulls(changes.iter().filter(|(_, op)| op.lacks_value()).map(|(key, _)| key))
+            let nulls = changes.iter().filter(|(_, operation)| operation.lacks_value());
+            nulls.map(|(key, _)| key.as_str()).collect()
         }
         KeyChange::Replace(values) => {
-            check_unique_keys(values.iter().map(|(key, _)| key))?;
-            check_no_nulls(values.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key))
+            let nulls = values.iter().filter(|(_, value)| value.is_none());
+            nulls.map(|(key, _)| key.as_str()).collect()
         }
-    }
-}
-
-fn check_no_nulls<'a>(keys: impl Iterator<Item = &'a String>) -> Result<(), AlterConfigError> {
-    let keys: Vec<&str> = keys.map(String::as_str).collect();
-    if keys.is_empty() { Ok(()) } else { Err(AlterConfigError::NullValue(keys.join(", "))) }
+    };
+    if nulls.is_empty() { Ok(()) } else { Err(AlterConfigError::NullValue(nulls.join(", "))) }
 }
 
 impl ConfigOperation {
@@ -400,8 +380,9 @@ fn apply_change(
             after
         }
     };
-    let changed = after.iter().filter(|(key, value)| current_overrides.get(*key) != Some(value));
-    if changed.into_iter().any(|(_, value)| value.len() > VALUE_BYTES_MAX) {
+    let mut changed =
+        after.iter().filter(|(key, value)| current_overrides.get(*key) != Some(value));
+    if changed.any(|(_, value)| value.len() > VALUE_BYTES_MAX) {
         return Err(AlterConfigError::ValueTooLong);
     }
     Ok(after)
@@ -438,8 +419,8 @@ fn value_after(
 /// none.
 pub fn diff_overrides(
     resource: &ConfigResource,
-    current_overrides: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    current_overrides: &Overrides,
+    after: &Overrides,
 ) -> Vec<ConfigChange> {
     let change = |key: &String, value: Option<&String>| ConfigChange {
         resource: resource.clone(),

@@ -9,12 +9,10 @@ use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 use super::ResourceName;
 use crate::admin::Mode;
 
-/// A request to alter the configs of resources.
 #[derive(Clone, Debug)]
 pub struct AlterConfigs {
     /// The changes, in request order.
     pub resources: Vec<ResourceChange>,
-    /// Whether to apply the changes or only validate them.
     pub mode: Mode,
 }
 
@@ -32,6 +30,16 @@ pub enum KeyChange {
     Incremental(Vec<(String, ConfigOperation)>),
     /// Replaces all overrides with these (AlterConfigs). A null value is rejected.
     Replace(Vec<(String, Option<String>)>),
+}
+
+impl KeyChange {
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        let (changed, replaced): (&[_], &[_]) = match self {
+            Self::Incremental(operations) => (operations, &[]),
+            Self::Replace(values) => (&[], values),
+        };
+        changed.iter().map(|(key, _)| key).chain(replaced.iter().map(|(key, _)| key))
+    }
 }
 
 /// An operation on one key. A null value is rejected.
@@ -97,11 +105,7 @@ pub enum AlterConfigError {
     BrokerNotANumber(String),
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node}, but received {received}")]
-    AnotherBroker {
-        node: BrokerId,
-        /// The id in the request.
-        received: String,
-    },
+    AnotherBroker { node: BrokerId, received: String },
     /// INVALID_CONFIG.
     #[error("Logger {0} does not exist!")]
     UnknownLogger(String),

@@ -3,12 +3,12 @@
 
 use highwater_config::{
     DescribedConfig, describe_broker, describe_client_metrics, describe_cluster_default,
+    describe_group,
 };
 use highwater_metadata::{ConfigResource, Image};
 use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 
-use super::BrokerConfigs;
-use super::{NotThisBroker, ResourceName, ResourceType, broker_resource};
+use super::{BrokerConfigs, NotThisBroker, ResourceName, ResourceType, broker_resource};
 use crate::admin::Admin;
 
 /// A resource and the keys to describe.
@@ -33,21 +33,13 @@ pub enum DescribeConfigError {
     BrokerNotANumber(String),
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} or empty string, but received {received}")]
-    AnotherBroker {
-        node: BrokerId,
-        /// The id in the request.
-        received: String,
-    },
+    AnotherBroker { node: BrokerId, received: String },
     /// INVALID_REQUEST.
     #[error("Broker id must not be empty")]
     LoggersOfNoBroker,
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} but received {received}")]
-    LoggersOfAnotherBroker {
-        node: BrokerId,
-        /// The id in the request.
-        received: String,
-    },
+    LoggersOfAnotherBroker { node: BrokerId, received: String },
     /// INVALID_REQUEST.
     #[error("Group name must not be empty")]
     GroupWithoutName,
@@ -63,11 +55,10 @@ impl Admin {
         image: &Image,
         requested: &ResourceToDescribe,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
-        let all = self.all_configs(image, &requested.resource)?;
+        let mut configs = self.all_configs(image, &requested.resource)?;
         let keys = requested.keys.as_deref().unwrap_or_default();
-        let wanted =
-            |entry: &DescribedConfig| keys.is_empty() || keys.iter().any(|k| *k == entry.name);
-        Ok(all.into_iter().filter(wanted).collect())
+        configs.retain(|config| keys.is_empty() || keys.iter().any(|key| *key == config.name));
+        Ok(configs)
     }
 
     fn all_configs(
@@ -90,9 +81,10 @@ impl Admin {
             }
             ResourceType::Group if name.is_empty() => Err(DescribeConfigError::GroupWithoutName),
             // A group need not exist to have configs.
-            ResourceType::Group => {
-                Ok(configs.of_group(&image.overrides(&ConfigResource::Group(name.clone()))))
-            }
+            ResourceType::Group => Ok(describe_group(
+                configs.layers(),
+                &image.overrides(&ConfigResource::Group(name.clone())),
+            )),
             ResourceType::ClientMetrics => Ok(describe_client_metrics(
                 &image.overrides(&ConfigResource::ClientMetrics(name.clone())),
             )),

@@ -14,21 +14,18 @@ mod loggers;
 mod tests;
 mod tls;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_config::{
-    BrokerSettings, DescribedConfig, Layers, Overrides, describe_group, describe_topic,
-};
+use highwater_config::{BrokerSettings, DescribedConfig, Layers, Overrides, describe_topic};
 use highwater_metadata::{ConfigResource, Image};
-use highwater_types::{BrokerId, TopicName};
+use highwater_types::BrokerId;
 
-pub use alter::{check_shapes, diff_overrides};
-pub use change::{
+pub use self::alter::{check_shapes, diff_overrides};
+pub use self::change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
     VALUE_BYTES_MAX,
 };
-pub use describe::{DescribeConfigError, ResourceToDescribe};
+pub use self::describe::{DescribeConfigError, ResourceToDescribe};
 
 /// The broker config as of one metadata image, which supplies the defaults of topics and groups.
 #[derive(Debug)]
@@ -56,12 +53,12 @@ impl BrokerConfigs {
     }
 
     /// Describes all configs of a topic with these overrides, ordered by name.
-    pub fn of_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
+    pub fn of_topic(&self, overrides: &Overrides) -> Vec<DescribedConfig> {
         self.with_capped_min_isr(describe_topic(self.layers(), overrides))
     }
 
     /// As [`Self::of_topic`], but Kafka's configs have the text that was given, as in its response.
-    pub fn of_created_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
+    pub fn of_created_topic(&self, overrides: &Overrides) -> Vec<DescribedConfig> {
         let mut configs = describe_topic(self.layers(), overrides);
         for config in configs.iter_mut().filter(|config| !config.name.starts_with("highwater.")) {
             if let Some(given) = overrides.get(&*config.name) {
@@ -81,11 +78,6 @@ impl BrokerConfigs {
             *value = self.brokers.to_string();
         }
         configs
-    }
-
-    /// Describes all configs of a group with these overrides, ordered by name.
-    pub fn of_group(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
-        describe_group(self.layers(), overrides)
     }
 }
 
@@ -112,14 +104,8 @@ impl ResourceType {
     }
 
     pub fn from_code(code: i8) -> Option<Self> {
-        match code {
-            2 => Some(Self::Topic),
-            4 => Some(Self::Broker),
-            8 => Some(Self::BrokerLogger),
-            16 => Some(Self::ClientMetrics),
-            32 => Some(Self::Group),
-            _ => None,
-        }
+        let all = [Self::Topic, Self::Broker, Self::BrokerLogger, Self::ClientMetrics, Self::Group];
+        all.into_iter().find(|kind| kind.code() == code)
     }
 }
 
@@ -147,8 +133,4 @@ fn broker_resource(node: BrokerId, name: &str) -> Result<ConfigResource, NotThis
         Ok(_) => Err(NotThisBroker::AnotherBroker),
         Err(_) => Err(NotThisBroker::NotANumber),
     }
-}
-
-fn topic_resource(name: &TopicName) -> ConfigResource {
-    ConfigResource::Topic(name.clone())
 }

@@ -5,10 +5,9 @@ use highwater_metadata::ConfigResource;
 use highwater_observe::warn;
 use highwater_security::tls::{Prepared, TlsListener};
 
-use super::BrokerConfigs;
-use super::ResourceType;
 use super::alter::PlannedChange;
-use super::change::{KeyChange, ResourceChange};
+use super::change::ResourceChange;
+use super::{BrokerConfigs, ResourceType};
 use crate::admin::Admin;
 
 impl Admin {
@@ -70,16 +69,6 @@ impl Admin {
 }
 
 pub(super) fn broker_keys(resources: &[ResourceChange]) -> Vec<String> {
-    let mut keys = Vec::new();
-    for resource in
-        resources.iter().filter(|resource| resource.resource.kind == ResourceType::Broker)
-    {
-        match &resource.change {
-            KeyChange::Incremental(changes) => {
-                keys.extend(changes.iter().map(|change| change.0.clone()))
-            }
-            KeyChange::Replace(values) => keys.extend(values.iter().map(|entry| entry.0.clone())),
-        }
-    }
-    keys
+    let of_brokers = resources.iter().filter(|change| change.resource.kind == ResourceType::Broker);
+    of_brokers.flat_map(|change| change.change.keys()).cloned().collect()
 }

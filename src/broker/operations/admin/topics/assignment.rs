@@ -16,32 +16,21 @@ pub struct Assignment {
 /// Why a manual assignment is rejected (INVALID_REPLICA_ASSIGNMENT). The messages are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAssignment {
-    /// The replica list is empty.
     #[error("The manual partition assignment includes an empty replica list.")]
     Empty,
-    /// The broker does not exist.
     #[error(
         "The manual partition assignment includes broker {0}, but no such broker is registered."
     )]
     UnknownBroker(BrokerId),
-    /// A broker is listed twice.
     #[error("The manual partition assignment includes the broker {0} more than once.")]
     Repeated(BrokerId),
-    /// The partitions of one topic have different numbers of replicas.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is not consistent with \
          previous partitions, which have {before} replica(s)."
     )]
-    Uneven {
-        /// The replica count of this partition.
-        found: usize,
-        /// The replica count of the previous partitions.
-        before: usize,
-    },
-    /// A partition is listed twice.
+    Uneven { found: usize, before: usize },
     #[error("Found multiple manual partition assignments for partition {0}")]
     PartitionTwice(PartitionIndex),
-    /// The partition indexes are not consecutive from 0.
     #[error("partitions should be a consecutive 0-based integer sequence")]
     Gap,
 }
@@ -80,24 +69,17 @@ pub(super) fn by_index(
     assignments: &[Assignment],
 ) -> Result<Vec<Vec<BrokerId>>, InvalidAssignment> {
     let mut placed: Vec<Option<Vec<BrokerId>>> = vec![None; assignments.len()];
-    let mut gap = false;
     let mut before = None;
     for assignment in assignments {
         check_replicas(brokers, &assignment.replicas, before)?;
         before = Some(assignment.replicas.len());
-        match usize::try_from(assignment.partition.get())
-            .ok()
-            .and_then(|index| placed.get_mut(index))
-        {
+        let index = usize::try_from(assignment.partition.get()).ok();
+        match index.and_then(|index| placed.get_mut(index)) {
             Some(Some(_)) => return Err(InvalidAssignment::PartitionTwice(assignment.partition)),
             Some(slot) => *slot = Some(assignment.replicas.clone()),
             // An index beyond the number of entries leaves a gap below it.
-            None => gap = true,
+            None => {}
         }
     }
-    let placed: Option<Vec<_>> = placed.into_iter().collect();
-    match placed {
-        Some(placed) if !gap => Ok(placed),
-        _ => Err(InvalidAssignment::Gap),
-    }
+    placed.into_iter().collect::<Option<_>>().ok_or(InvalidAssignment::Gap)
 }

@@ -1,11 +1,9 @@
 //! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
 //! `AutoTopicCreationManager`).
 //!
-//! The partition counts and configs of the internal topics.
-//!
-//! They follow Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its counterparts for
-//! transactions and share groups. Unlike in Kafka, the replication factor is capped at the number
-//! of brokers.
+//! The internal topics follow Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its
+//! counterparts for transactions and share groups. Unlike in Kafka, their replication factor is
+//! capped at the number of brokers.
 
 use highwater_broker_partitions::internal_topics::{
     CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
@@ -16,7 +14,7 @@ use highwater_observe::warn;
 use highwater_types::TopicName;
 
 use super::TopicSpec;
-use super::create::CreateTopicError;
+use super::create::{CreateTopicError, CreateTopicOutcome};
 use crate::admin::Admin;
 
 /// A topic that could not be created automatically.
@@ -48,7 +46,7 @@ impl Admin {
         missing.dedup();
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
         let outcomes = self.create_planned(self.plan_topics(&image, specs)).into_iter();
-        outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
+        outcomes.filter_map(not_created).collect()
     }
 
     /// Creates an internal topic if it does not exist, even if automatic creation is disabled.
@@ -80,13 +78,12 @@ impl Admin {
         let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
         let _changes = self.lock_changes();
         let planned = self.plan_topics(&self.metadata.image(), topics);
-        let mut outcomes = self.create_planned(planned).into_iter();
-        let failed = outcomes.find_map(|(name, result)| not_created(name, result.err()?));
+        let failed = self.create_planned(planned).into_iter().find_map(not_created);
         failed.map_or(Ok(()), |failed| Err(failed.error))
     }
 
     fn may_create(&self, image: &Image, name: &str) -> bool {
-        is_missing(image, name) && !self.is_reserved(name)
+        image.topic(name).is_none() && TopicName::new(name).is_ok() && !self.is_reserved(name)
     }
 
     /// A local topic with a name that the mirror has selected would hide the source's.
@@ -100,12 +97,8 @@ impl Admin {
     }
 }
 
-fn is_missing(image: &Image, name: &str) -> bool {
-    image.topic(name).is_none() && TopicName::new(name).is_ok()
-}
-
-fn not_created(name: String, error: ChangeError<CreateTopicError>) -> Option<NotCreated> {
-    match error {
+fn not_created(CreateTopicOutcome { name, result }: CreateTopicOutcome) -> Option<NotCreated> {
+    match result.err()? {
         ChangeError::Failed(CreateTopicError::Exists(_)) => None,
         error => Some(NotCreated { name, error }),
     }
@@ -161,11 +154,8 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
 pub(super) fn spec(settings: &BrokerSettings, name: &str, brokers: usize) -> Option<TopicSpec> {
     let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
     let segment_bytes = numeric_setting(settings, internal.segment_bytes).to_string();
-    let mut configs = Vec::new();
-    for &(key, value) in internal.configs {
-        configs.push((key.to_owned(), Some(value.to_owned())));
-    }
-    configs.push(("segment.bytes".to_owned(), Some(segment_bytes)));
+    let configs = internal.configs.iter().copied().chain([("segment.bytes", &*segment_bytes)]);
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
     let factor = numeric_setting(settings, internal.replication_factor);
     let factor = factor.min(i64::try_from(brokers).unwrap_or(i64::MAX));
     Some(TopicSpec {

@@ -1,31 +1,28 @@
 //! CreateTopics: validates each topic, then creates all valid ones in one append to the metadata
 //! log.
 
-use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Once};
 
 use highwater_broker_partitions::internal_topics::{CLUSTER_METADATA, is_internal};
 use highwater_config::mirror::reject_state_change;
 use highwater_config::{
-    BrokerSettings, InvalidOverride, ineffective_overrides, reject_delivery_change, table,
-    validate_tiering_change, validate_topic_overrides,
+    BrokerSettings, InvalidOverride, Overrides, ineffective_overrides, reject_delivery_change,
+    table, validate_tiering_change, validate_topic_overrides,
 };
 use highwater_metadata::replicas::ReplicaPlacer;
 use highwater_metadata::{Addition, ChangeError, CollisionIndex, Image, MetadataError, NewTopic};
 use highwater_observe::warn;
 use highwater_types::{BrokerId, InvalidTopicName, TopicId, TopicName};
 
-use super::assignment::{Assignment, InvalidAssignment};
-use super::{BATCH_RECORDS_MAX, Mode, assignment, letter_case};
+use super::assignment::{self, Assignment, InvalidAssignment};
+use super::{BATCH_RECORDS_MAX, Mode, deduplicate, letter_case};
 use crate::admin::Admin;
 use crate::admin::configs::BrokerConfigs;
 
-/// A request to create topics.
 #[derive(Clone, Debug)]
 pub struct CreateTopics {
     /// The topics, in request order.
     pub topics: Vec<TopicSpec>,
-    /// Whether to create the topics or only validate them.
     pub mode: Mode,
 }
 
@@ -64,7 +61,7 @@ pub struct CreatedTopic {
     pub partitions: i32,
     pub replication_factor: i16,
     /// The config overrides. All other configs come from the broker.
-    pub overrides: BTreeMap<String, String>,
+    pub overrides: Overrides,
 }
 
 /// The outcome for one topic.
@@ -167,15 +164,10 @@ impl Admin {
     pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
         let _changes = self.lock_changes();
         let planned = self.plan_topics(&self.metadata.image(), request.topics);
-        let created = match request.mode {
+        match request.mode {
             Mode::Apply => self.create_planned(planned),
             Mode::ValidateOnly => self.simulate_creation(planned),
-        };
-        let outcomes = created.into_iter().map(|(name, result)| CreateTopicOutcome {
-            name,
-            result: result.map(IdentifiedTopic::into_created),
-        });
-        outcomes.collect()
+        }
     }
 
     pub(super) fn plan_topics(&self, image: &Image, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
@@ -183,35 +175,49 @@ impl Admin {
         plan(&rules, &mut self.replica_placer(image), specs)
     }
 
-    pub(super) fn create_planned(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+    pub(super) fn create_planned(&self, planned: Vec<TopicPlan>) -> Vec<CreateTopicOutcome> {
         let new = new_topics(&planned);
         let ids = if new.is_empty() { Vec::new() } else { self.metadata.add_topics(new) };
         let mut ids = ids.into_iter();
-        let mut assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
-            let topic = topic?;
+        outcomes(planned, |topic| {
             let id = ids.next().expect("the store returns one result per topic");
             let id = id.map_err(|error| error.map(CreateTopicError::from))?;
             for warning in ineffective_overrides(&self.settings, &topic.configs, table::topic) {
                 warn!(topic = %topic.name, "topic config {warning}");
             }
-            Ok(IdentifiedTopic { id, topic })
-        };
-        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
+            Ok(id)
+        })
     }
 
-    fn simulate_creation(&self, planned: Vec<TopicPlan>) -> Vec<(String, Creation)> {
+    fn simulate_creation(&self, planned: Vec<TopicPlan>) -> Vec<CreateTopicOutcome> {
         let admitted = self.metadata.dry_run().admit(Addition::Topics(&new_topics(&planned)));
-        let assign_id = |topic: Result<PlannedTopic, CreateTopicError>| -> Creation {
-            let topic = topic?;
-            admitted.map_err(ChangeError::OverLimit)?;
-            Ok(IdentifiedTopic { id: self.env.random.uuid(), topic })
-        };
-        planned.into_iter().map(|plan| (plan.name, assign_id(plan.result))).collect()
+        outcomes(planned, |_| {
+            admitted.map(|()| self.env.random.uuid()).map_err(ChangeError::OverLimit)
+        })
     }
 }
 
 fn new_topics(planned: &[TopicPlan]) -> Vec<NewTopic> {
     planned.iter().flat_map(|plan| &plan.result).map(PlannedTopic::to_new_topic).collect()
+}
+
+/// Calls `assign_id` for each valid topic, in order.
+fn outcomes(
+    planned: Vec<TopicPlan>,
+    mut assign_id: impl FnMut(&PlannedTopic) -> Result<TopicId, ChangeError<CreateTopicError>>,
+) -> Vec<CreateTopicOutcome> {
+    let outcomes = planned.into_iter().map(|TopicPlan { name, result }| {
+        let result = result.map_err(ChangeError::from).and_then(|topic| {
+            Ok(CreatedTopic {
+                id: assign_id(&topic)?,
+                partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+                replication_factor: topic.replication_factor,
+                overrides: topic.configs,
+            })
+        });
+        CreateTopicOutcome { name, result }
+    });
+    outcomes.collect()
 }
 
 /// The inputs against which new topics are validated.
@@ -226,7 +232,6 @@ pub(super) struct CreationRules<'a> {
 }
 
 impl<'a> CreationRules<'a> {
-    /// Builds the rules from the broker config and a metadata image.
     pub(super) fn of(
         settings: &Arc<BrokerSettings>,
         image: &'a Image,
@@ -256,25 +261,7 @@ pub(super) struct PlannedTopic {
     name: TopicName,
     partitions: Vec<Vec<BrokerId>>,
     replication_factor: i16,
-    configs: BTreeMap<String, String>,
-}
-
-pub(super) type Creation = Result<IdentifiedTopic, ChangeError<CreateTopicError>>;
-
-pub(super) struct IdentifiedTopic {
-    id: TopicId,
-    topic: PlannedTopic,
-}
-
-impl IdentifiedTopic {
-    fn into_created(self) -> CreatedTopic {
-        CreatedTopic {
-            id: self.id,
-            partitions: i32::try_from(self.topic.partitions.len()).unwrap_or(i32::MAX),
-            replication_factor: self.topic.replication_factor,
-            overrides: self.topic.configs,
-        }
-    }
+    configs: Overrides,
 }
 
 impl PlannedTopic {
@@ -298,7 +285,7 @@ pub(super) fn plan(
     placer: &mut ReplicaPlacer,
     specs: Vec<TopicSpec>,
 ) -> Vec<TopicPlan> {
-    let (unique, duplicates) = deduplicate(specs);
+    let (unique, duplicates) = deduplicate(specs, |spec| &spec.name);
     let counted = unique
         .iter()
         .filter(|spec| !duplicates.contains(&spec.name) && spec.name != CLUSTER_METADATA);
@@ -319,22 +306,13 @@ pub(super) fn plan(
     if rules.collisions.ignores_case() {
         letter_case::reject_collisions(rules.image, &mut planned);
     }
-    enforce_record_limit(planned)
-}
-
-/// Returns the first topic of each name, and the names that occur more than once.
-fn deduplicate(specs: Vec<TopicSpec>) -> (Vec<TopicSpec>, HashSet<String>) {
-    let mut seen = HashSet::new();
-    let mut duplicates = HashSet::new();
-    let mut unique = Vec::with_capacity(specs.len());
-    for spec in specs {
-        if seen.insert(spec.name.clone()) {
-            unique.push(spec);
-        } else {
-            duplicates.insert(spec.name);
+    let valid = planned.iter().flat_map(|plan| &plan.result);
+    if valid.map(PlannedTopic::record_count).sum::<usize>() > BATCH_RECORDS_MAX {
+        for plan in planned.iter_mut().filter(|plan| plan.result.is_ok()) {
+            plan.result = Err(CreateTopicError::TooManyRecords);
         }
     }
-    (unique, duplicates)
+    planned
 }
 
 fn requested_partitions(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
@@ -343,18 +321,6 @@ fn requested_partitions(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
     }
     let count = if spec.partitions == -1 { rules.partitions } else { spec.partitions };
     usize::try_from(count).unwrap_or(0)
-}
-
-/// Rejects all topics of a request if together they need too many metadata records.
-fn enforce_record_limit(mut planned: Vec<TopicPlan>) -> Vec<TopicPlan> {
-    let records: usize =
-        planned.iter().filter_map(|p| p.result.as_ref().ok()).map(PlannedTopic::record_count).sum();
-    if records > BATCH_RECORDS_MAX {
-        for topic in planned.iter_mut().filter(|p| p.result.is_ok()) {
-            topic.result = Err(CreateTopicError::TooManyRecords);
-        }
-    }
-    planned
 }
 
 fn plan_one(
@@ -372,19 +338,17 @@ fn plan_one(
     let configs = overrides(&spec.configs)?;
     validate_topic_overrides(rules.configs.layers(), &configs)?;
     if is_internal(name.as_str()) {
-        reject_delivery_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
+        reject_delivery_change(&Overrides::new(), &configs).map_err(InvalidOverride::from)?;
     }
-    reject_state_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
-    validate_tiering_change(&BTreeMap::new(), &configs, is_internal(name.as_str()))
+    reject_state_change(&Overrides::new(), &configs).map_err(InvalidOverride::from)?;
+    validate_tiering_change(&Overrides::new(), &configs, is_internal(name.as_str()))
         .map_err(InvalidOverride::from)?;
     let (partitions, replication_factor) = assign_replicas(rules, placer, spec)?;
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }
 
 /// Collects the config overrides of a topic, rejecting null values.
-fn overrides(
-    configs: &[(String, Option<String>)],
-) -> Result<BTreeMap<String, String>, CreateTopicError> {
+fn overrides(configs: &[(String, Option<String>)]) -> Result<Overrides, CreateTopicError> {
     let nulls: Vec<&str> =
         configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
     if !nulls.is_empty() {

@@ -1,23 +1,17 @@
 //! CreatePartitions: adds partitions to existing topics. The partition count never decreases.
 
-use std::collections::HashSet;
-
 use highwater_metadata::replicas::ReplicaPlacer;
-use highwater_metadata::{
-    Addition, ChangeError, DryRun, Image, MetadataError, ReadOnlyTopic, SizeLimitExceeded, Topic,
-};
+use highwater_metadata::{Addition, ChangeError, Image, MetadataError, ReadOnlyTopic, Topic};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
-use super::assignment::InvalidAssignment;
-use super::{BATCH_RECORDS_MAX, Mode, assignment};
+use super::assignment::{self, InvalidAssignment};
+use super::{BATCH_RECORDS_MAX, Mode, deduplicate};
 use crate::admin::Admin;
 
-/// A request to add partitions to topics.
 #[derive(Clone, Debug)]
 pub struct CreatePartitions {
     /// The topics, in request order.
     pub topics: Vec<NewPartitions>,
-    /// Whether to add the partitions or only validate the request.
     pub mode: Mode,
 }
 
@@ -54,13 +48,7 @@ pub enum CreatePartitionsError {
     #[error(
         "The topic {name} currently has {present} partition(s); {count} would not be an increase."
     )]
-    FewerPartitions {
-        /// The topic.
-        name: String,
-        /// The current partition count.
-        present: usize,
-        count: i32,
-    },
+    FewerPartitions { name: String, present: usize, count: i32 },
     /// INVALID_REPLICA_ASSIGNMENT.
     #[error(
         "Attempted to add {additional} additional partition(s), but only {assignments} assignment(s) were specified."
@@ -107,7 +95,8 @@ impl Admin {
                         Err(ChangeError::ReadOnly(ReadOnlyTopic))
                     }
                     Mode::ValidateOnly => {
-                        growth.check_size(&mut dry_run).map_err(ChangeError::OverLimit)
+                        let added = Addition::Partitions(growth.added.len());
+                        dry_run.admit(added).map_err(ChangeError::OverLimit)
                     }
                     Mode::Apply => {
                         let PlannedPartitions { topic, current_count, added } = growth;
@@ -129,24 +118,13 @@ pub(super) struct PlannedPartitions {
     added: Vec<Vec<BrokerId>>,
 }
 
-impl PlannedPartitions {
-    fn check_size(&self, dry_run: &mut DryRun<'_>) -> Result<(), SizeLimitExceeded> {
-        dry_run.admit(Addition::Partitions(self.added.len()))
-    }
-}
-
 /// Validates all topics of a request, without side effects.
 pub(super) fn plan(
     image: &Image,
     placer: &mut ReplicaPlacer,
     topics: Vec<NewPartitions>,
 ) -> Vec<(String, Result<PlannedPartitions, CreatePartitionsError>)> {
-    let mut seen = HashSet::new();
-    let duplicates: HashSet<String> =
-        topics.iter().filter(|t| !seen.insert(&t.name)).map(|t| t.name.clone()).collect();
-    let mut emitted = HashSet::new();
-    let unique: Vec<NewPartitions> =
-        topics.into_iter().filter(|topic| emitted.insert(topic.name.clone())).collect();
+    let (unique, duplicates) = deduplicate(topics, |topic| &topic.name);
     let valid = unique.iter().filter(|topic| !duplicates.contains(&topic.name));
     let too_many = valid.map(|topic| additional(image, topic)).sum::<usize>() > BATCH_RECORDS_MAX;
     let mut planned = Vec::with_capacity(unique.len());

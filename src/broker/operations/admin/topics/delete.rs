@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use highwater_config::schema_registry::TOPIC_DELETABLE;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_metadata::{ChangeError, Image, MetadataError, ReadOnlyTopic, TopicRef};
-use highwater_types::{TopicId, TopicName, Uuid};
+use highwater_types::{TopicId, Uuid};
 
 use crate::admin::Admin;
 use crate::admin::configs::BrokerConfigs;
@@ -66,36 +66,48 @@ pub enum DeleteTopicError {
     Storage(String),
 }
 
+impl From<MetadataError> for DeleteTopicError {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::UnknownTopic => Self::UnknownId,
+            MetadataError::TopicExists(_)
+            | MetadataError::PartitionCountChanged(_)
+            | MetadataError::Log(_)
+            | MetadataError::NoProducerIds => Self::Storage(error.to_string()),
+        }
+    }
+}
+
 impl Admin {
     /// Deletes topics in one append to the metadata log, and renames their directories before
     /// returning. Returns one outcome per topic, in order of first appearance in the request.
     /// Blocks.
     pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
         if !self.settings.delete_topic_enable {
-            return topics.into_iter().map(disabled).collect();
+            let disabled = topics
+                .into_iter()
+                .map(|topic| outcome(topic.name, topic.id, Err(DeleteTopicError::Disabled)));
+            return disabled.collect();
         }
         let _changes = self.lock_changes();
-        let planned = plan(&self.metadata.image(), topics);
-        let planned = self.refuse_protected(&self.metadata.image(), planned);
-        let to_delete: Vec<TopicRef> =
-            planned.iter().filter(|p| p.result.is_ok()).map(|p| TopicRef::Id(p.id)).collect();
-        if to_delete.is_empty() {
+        let mut planned = plan(&self.metadata.image(), topics);
+        self.refuse_protected(&self.metadata.image(), &mut planned);
+        let valid = Vec::from_iter(planned.iter_mut().filter(|outcome| outcome.result.is_ok()));
+        if valid.is_empty() {
             return planned;
         }
-        let mut topics = Vec::new();
-        for outcome in planned.iter().filter(|outcome| outcome.result.is_ok()) {
-            topics.extend(self.metadata.image().topic_by_id(outcome.id).cloned());
-        }
-        let results = self.metadata.delete_topics(to_delete);
+        let ids = valid.iter().map(|outcome| outcome.id);
+        let topics: Vec<_> =
+            ids.clone().filter_map(|id| self.metadata.image().topic_by_id(id).cloned()).collect();
+        let results = self.metadata.delete_topics(ids.map(TopicRef::Id).collect());
         self.background.apply_topics(&topics);
-        Self::merge_results(planned, results)
+        for (outcome, result) in valid.into_iter().zip(results) {
+            outcome.result = result.map(drop).map_err(|error| DeleteTopicError::from(error).into());
+        }
+        planned
     }
 
-    fn refuse_protected(
-        &self,
-        image: &Image,
-        mut planned: Vec<DeleteTopicOutcome>,
-    ) -> Vec<DeleteTopicOutcome> {
+    fn refuse_protected(&self, image: &Image, planned: &mut [DeleteTopicOutcome]) {
         let keeps_schemas =
             !BrokerConfigs::at(&self.settings, image).layers().flag(TOPIC_DELETABLE);
         for outcome in planned.iter_mut().filter(|outcome| outcome.result.is_ok()) {
@@ -105,31 +117,7 @@ impl Admin {
                 outcome.result = Err(DeleteTopicError::HasSchemaIds.into());
             }
         }
-        planned
     }
-
-    fn merge_results(
-        mut planned: Vec<DeleteTopicOutcome>,
-        results: Vec<Result<TopicId, MetadataError>>,
-    ) -> Vec<DeleteTopicOutcome> {
-        for (topic, result) in planned.iter_mut().filter(|p| p.result.is_ok()).zip(results) {
-            topic.result = match result {
-                Ok(_) => Ok(()),
-                Err(MetadataError::UnknownTopic) => Err(DeleteTopicError::UnknownId.into()),
-                Err(
-                    error @ (MetadataError::TopicExists(_)
-                    | MetadataError::PartitionCountChanged(_)
-                    | MetadataError::Log(_)
-                    | MetadataError::NoProducerIds),
-                ) => Err(DeleteTopicError::Storage(error.to_string()).into()),
-            };
-        }
-        planned
-    }
-}
-
-fn disabled(topic: TopicToDelete) -> DeleteTopicOutcome {
-    outcome(topic.name, topic.id, Err(DeleteTopicError::Disabled))
 }
 
 /// Determines which topics can be deleted, without side effects (Kafka's
@@ -198,13 +186,9 @@ impl Duplicates {
         }
         Some(match image.topic_by_id(id) {
             None => outcome(None, id, Err(DeleteTopicError::UnknownId)),
-            Some(topic) => outcome(Some(name_of(&topic.name)), id, Ok(())),
+            Some(topic) => outcome(Some(topic.name.to_string()), id, Ok(())),
         })
     }
-}
-
-fn name_of(name: &TopicName) -> String {
-    name.as_str().to_owned()
 }
 
 fn seen_and_duplicates<T: Clone + Eq + std::hash::Hash>(

@@ -19,22 +19,32 @@ mod mirrored;
 #[cfg(test)]
 mod tests;
 
-pub use self::assignment::check_replicas;
-pub use self::assignment::{Assignment, InvalidAssignment};
+use std::collections::HashSet;
+
+pub use highwater_broker_partitions::internal_topics::{is_internal, topic_settings};
+pub use highwater_metadata::ChangeError;
+
+pub use self::assignment::{Assignment, InvalidAssignment, check_replicas};
+pub use self::auto_create::NotCreated;
+pub use self::create::{
+    CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec,
+};
 pub use self::create_partitions::{
     CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, NewPartitions,
 };
+pub use self::delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 pub use self::letter_case::check_letter_case;
-pub use auto_create::NotCreated;
-pub use create::{CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec};
-pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
-pub use highwater_broker_partitions::internal_topics::{is_internal, topic_settings};
-
-pub use highwater_metadata::ChangeError;
-
 pub use super::Mode;
 
 /// The most partitions that one request may create, and the most metadata records that it may write
 /// (Kafka's `MAX_PARTITIONS_PER_BATCH` and `MAX_RECORDS_PER_USER_OP`). A larger request is rejected
 /// as a whole with POLICY_VIOLATION.
 pub const BATCH_RECORDS_MAX: usize = 10_000;
+
+/// Returns the first topic of each name, and the names that occur more than once.
+fn deduplicate<T>(mut topics: Vec<T>, name_of: fn(&T) -> &String) -> (Vec<T>, HashSet<String>) {
+    let mut seen = HashSet::new();
+    let repeated = topics.extract_if(.., |topic| !seen.insert(name_of(topic).clone()));
+    let duplicates = repeated.map(|topic| name_of(&topic).clone()).collect();
+    (topics, duplicates)
+}
