@@ -33,7 +33,6 @@ mod tests;
 
 use std::sync::{Arc, OnceLock};
 
-pub use ::highwater_broker_peers as peers;
 use highwater_broker_cluster::Member;
 use highwater_broker_operations::admin::Admin;
 pub use highwater_broker_operations::admin::{
@@ -49,7 +48,6 @@ use highwater_broker_operations::data::DataPlane;
 pub use highwater_broker_operations::data::delete_records::{
     DeleteRecords, DeleteRecordsError, DeletedRecords,
 };
-use highwater_broker_operations::data::fetch::sessions::FetchSessions;
 pub use highwater_broker_operations::data::fetch::{
     EpochEnd, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader,
     SessionFetched, sessions as fetch_sessions,
@@ -75,6 +73,7 @@ pub use highwater_broker_partitions::registry::{
     ClosedPartition, Lookup, MissingLog, OpenPartitionError, PartitionRegistry, StoredLog,
 };
 use highwater_broker_partitions::sync::SyncThreads;
+pub use highwater_broker_peers as peers;
 pub use highwater_broker_peers::router::Reach;
 use highwater_broker_peers::router::Router;
 use highwater_broker_queues::dead_letters::DeadLetters;
@@ -127,7 +126,6 @@ pub struct Broker {
     pub admin_permits: Arc<Semaphore>,
     /// The partitions used since startup.
     pub partitions: Arc<PartitionRegistry>,
-    pub fetch_sessions: FetchSessions,
     /// The partition moves between log directories.
     pub moves: Arc<Moves>,
     pub shutdown: Shutdown,
@@ -163,7 +161,7 @@ pub struct Broker {
 
 highwater_env::thread_safe! { Broker {
     env, settings, dynamic_config, metadata, budget, response_memory, coordinator_memory, metrics,
-    health, admin, admin_permits, partitions, fetch_sessions, moves, shutdown, tls, sasl, router,
+    health, admin, admin_permits, partitions, moves, shutdown, tls, sasl, router,
     quotas, telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters,
     share_delivery, background, sync_threads, persistence, member, schedules, gateway_metrics,
     activity, mirror, revocations,

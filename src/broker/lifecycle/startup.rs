@@ -6,7 +6,6 @@ use highwater_broker_operations::admin::Admin;
 use highwater_broker_operations::admin::topics::check_letter_case;
 use highwater_broker_operations::coordinators::Coordinators;
 use highwater_broker_operations::data::DataPlane;
-use highwater_broker_operations::data::fetch::sessions::FetchSessions;
 use highwater_broker_operations::telemetry::Telemetry;
 use highwater_broker_partitions::background::Background;
 use highwater_broker_partitions::background::moves::Move;
@@ -130,10 +129,7 @@ impl Broker {
         let tls = Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock)));
         let admin = Admin::new(&context, &background, &tls);
         let coordinators = Coordinators::new(&context, &coordinator_memory, &admin);
-        let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
-        let fetch_sessions = FetchSessions::with_budget(session_slots, &context.budget);
-        let data_plane =
-            DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share());
+        let data_plane = DataPlane::new(&context, Arc::clone(&coordinators));
         let dead_letters = DeadLetters::new(&context, &admin, &coordinators);
         Self {
             share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
@@ -166,7 +162,6 @@ impl Broker {
             bootstrap_loops: Mutex::default(),
             admin_permits: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
             coordinator_memory,
-            fetch_sessions,
             coordinators,
             background,
             sync_threads,

@@ -45,7 +45,7 @@ pub struct DataPlane {
     metrics: Arc<Metrics>,
     /// Verifies transactional batches.
     coordinators: Arc<Coordinators>,
-    fetch_sessions: FetchSessions,
+    pub fetch_sessions: FetchSessions,
     stalls: StallDetector,
     pub refusal_memory: Arc<produce::RefusalMemory>,
     persistence: Arc<dyn Persistence>,
@@ -58,39 +58,24 @@ pub struct DataPlane {
 }
 
 impl DataPlane {
-    pub fn new(
-        context: &Context,
-        coordinators: Arc<Coordinators>,
-        fetch_sessions: FetchSessions,
-    ) -> Arc<Self> {
-        let Context {
-            env,
-            settings,
-            dynamic_config,
-            metadata,
-            partitions,
-            scheduler,
-            budget,
-            metrics,
-            persistence,
-            ..
-        } = context.clone();
+    pub fn new(context: &Context, coordinators: Arc<Coordinators>) -> Arc<Self> {
+        let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
         Arc::new(Self {
-            refusal_memory: produce::RefusalMemory::new(&budget),
-            env,
-            settings,
-            dynamic_config,
-            metadata,
-            partitions,
-            scheduler,
-            budget,
-            metrics,
+            env: context.env.clone(),
+            settings: Arc::clone(&context.settings),
+            dynamic_config: Arc::clone(&context.dynamic_config),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            scheduler: Arc::clone(&context.scheduler),
+            budget: Arc::clone(&context.budget),
+            metrics: Arc::clone(&context.metrics),
             coordinators,
-            fetch_sessions,
+            fetch_sessions: FetchSessions::new(session_slots, &context.budget),
             stalls: StallDetector::default(),
-            rack_bytes: RackBytes::default(),
-            persistence,
+            refusal_memory: produce::RefusalMemory::new(&context.budget),
+            persistence: Arc::clone(&context.persistence),
             is_evicting_caches: AtomicBool::new(false),
+            rack_bytes: RackBytes::default(),
             schema_ids: OnceLock::new(),
             schema_cache: SchemaCache::new(context),
         })

@@ -47,7 +47,7 @@ impl Session {
             }),
             acl_version: self.subject().map(|subject| subject.authorizer.acls().version()),
         };
-        broker.fetch_sessions.begin_with_conditions(request, conditions, self.clock().monotonic())
+        broker.data_plane.fetch_sessions.begin(request, conditions, self.clock().monotonic())
     }
 
     /// Reads the partitions that [`Self::begin_fetch`] returned, waiting for data if necessary.

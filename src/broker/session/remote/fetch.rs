@@ -10,9 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use highwater_broker_operations::data::fetch::charged_records;
 use highwater_broker_peers::router::{PartitionRef, by_leader};
-use highwater_env::{BytePermit, Pool};
-use highwater_log::{AbortedTransaction, Isolation, Part, Slice};
+use highwater_env::{ByteBudget, Pool};
+use highwater_log::{AbortedTransaction, Isolation, Part};
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
@@ -143,7 +144,7 @@ fn within_limit(
             outcome.records = Bytes::new();
         }
         bytes += outcome.records.len();
-        outcome.into_fetched(pool.empty_permit())
+        outcome.into_fetched(&pool)
     });
     fetched.collect()
 }
@@ -234,15 +235,8 @@ impl ReadOutcome {
         })
     }
 
-    /// The records keep `memory`, which grows to their size.
-    fn into_fetched(self, mut memory: BytePermit) -> Result<Fetched, FetchError> {
+    fn into_fetched(self, pool: &Arc<ByteBudget>) -> Result<Fetched, FetchError> {
         FetchError::check(self.error_code)?;
-        let mut records = Slice { len: self.records.len(), ..Slice::default() };
-        if records.len > 0 {
-            memory.resize(records.len);
-            let charged = Charged { records: self.records, _memory: memory };
-            records.parts.push(Part::Shared(Bytes::from_owner(charged)));
-        }
         let aborted = |transaction: &Aborted| AbortedTransaction {
             producer_id: transaction.producer_id,
             first_offset: transaction.first_offset,
@@ -254,19 +248,8 @@ impl ReadOutcome {
             diverging: None,
             epochs: None,
             aborted: self.aborted.map(|all| all.iter().map(aborted).collect()),
-            records,
+            records: charged_records(self.records, pool),
         })
-    }
-}
-
-struct Charged {
-    records: Bytes,
-    _memory: BytePermit,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.records
     }
 }
 

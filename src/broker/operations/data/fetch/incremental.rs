@@ -37,11 +37,8 @@ impl DataPlane {
         let request = self.build_session_fetch(&session, &request);
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) {
-            return Step::Now(self.finish_session(
-                session,
-                &request,
-                self.record_metrics(&request, attempt),
-            ));
+            let fetched = self.record_metrics(&request, attempt);
+            return Step::Now(self.finish_session(session, &request, fetched));
         }
         let this = Arc::clone(self);
         Step::later(async move {
@@ -87,7 +84,7 @@ impl DataPlane {
         let readings = SessionReads { request, fetched: &fetched };
         let now = self.env.clock.monotonic();
         let random = self.env.random.as_ref();
-        let response = session.record(&self.fetch_sessions, &summaries, &readings, now, random)?;
+        let response = session.finish(&self.fetch_sessions, &summaries, &readings, now, random)?;
         let all = session.partitions.into_iter().zip(fetched).enumerate();
         let sent = all.filter(|(position, _)| match &response.included {
             Included::All => true,
@@ -107,11 +104,7 @@ struct SessionReads<'a> {
 
 impl PartitionReads for SessionReads<'_> {
     fn topic_id(&self, index: usize) -> Option<TopicId> {
-        match &self.request.partitions[index].partition {
-            Lookup::Open(partition) => Some(partition.topic().id),
-            Lookup::Closed(closed) => Some(closed.topic_id()),
-            Lookup::Unknown => None,
-        }
+        self.request.partitions[index].partition.topic().map(|topic| topic.id)
     }
 
     fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch> {
@@ -125,7 +118,7 @@ impl PartitionReads for SessionReads<'_> {
         if requested.offset < upper_bound || fetched.diverging.is_some() {
             return None;
         }
-        let watch = purgatory_of(requested)?.watch(watcher());
+        let watch = purgatory_of(&requested.partition)?.watch(watcher());
         // Register, then check again: a change since the read was not reported to any watcher.
         (!read::has_changed(requested, fetched)).then_some(watch)
     }

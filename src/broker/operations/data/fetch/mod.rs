@@ -17,10 +17,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_broker_partitions::partition::{DelayedFetch, FetchPurgatory};
 use highwater_broker_partitions::registry::{Lookup, Readable};
-use highwater_env::{Step, off_thread};
-use highwater_log::{AbortedTransaction, Isolation, LeaderEpochs, Slice};
+use highwater_env::{ByteBudget, BytePermit, Clock, Sleep, Step, off_thread};
+use highwater_log::{AbortedTransaction, Isolation, LeaderEpochs, Part, Slice};
 use highwater_observe::{Metrics, ReadFrom};
 use highwater_storage::remote::without_waiting;
 use highwater_types::{LeaderEpoch, Offset};
@@ -52,7 +53,6 @@ pub struct Fetch {
     pub bytes_min: usize,
     /// The size limit of the response. The first batch is returned even if it is larger.
     pub bytes_max: usize,
-    /// Whether a consumer or a replica is fetching.
     pub reader: Reader,
     pub isolation: Isolation,
     /// The partitions, in the order in which they are read.
@@ -86,7 +86,6 @@ pub struct Fetched {
     /// The aborted transactions that a read_committed consumer must skip; `None` for
     /// read_uncommitted.
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// The records, possibly empty.
     pub records: Slice,
 }
 
@@ -136,7 +135,9 @@ impl DataPlane {
     ) -> (Arc<Fetch>, ReadAttempt) {
         let mut request = Arc::new(request);
         let mut attempt = first;
-        let deadline = self.wait_deadline(request.wait);
+        let clock = &*self.env.clock;
+        let deadline =
+            unless_pressure(clock.sleep(request.wait), request.wait, clock, &self.budget);
         tokio::pin!(deadline);
         let mut has_expired = false;
         let mut downloads = None;
@@ -192,22 +193,6 @@ impl DataPlane {
         }
     }
 
-    /// Returns a future that completes after `wait`, or earlier under memory pressure.
-    fn wait_deadline(&self, wait: Duration) -> impl Future<Output = ()> + Send {
-        let deadline = self.env.clock.sleep(wait);
-        async move {
-            let pressure = async {
-                self.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
-                self.budget.wait_for_waiter().await;
-            };
-            tokio::select! {
-                biased;
-                () = deadline => {}
-                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
-            }
-        }
-    }
-
     /// Waits until the delayed fetch is satisfied or the deadline passes. Returns true for the
     /// deadline.
     async fn wait_in_purgatory(
@@ -221,6 +206,46 @@ impl DataPlane {
             () = deadline => true,
             () = registration.delayed_fetch.satisfied() => false,
         }
+    }
+}
+
+/// Completes with `deadline`, which ends a fetch's `wait`, or earlier under memory pressure.
+pub async fn unless_pressure(
+    deadline: Sleep,
+    wait: Duration,
+    clock: &dyn Clock,
+    budget: &ByteBudget,
+) {
+    let pressure = async {
+        clock.sleep(WAIT_UNDER_PRESSURE).await;
+        budget.wait_for_waiter().await;
+    };
+    tokio::select! {
+        biased;
+        () = deadline => {}
+        () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
+    }
+}
+
+/// Wraps the records from another broker, which count against `pool` for as long as they exist.
+pub fn charged_records(bytes: Bytes, pool: &Arc<ByteBudget>) -> Slice {
+    let mut records = Slice { len: bytes.len(), ..Slice::default() };
+    if records.len > 0 {
+        let mut memory = pool.empty_permit();
+        memory.resize(records.len);
+        records.parts.push(Part::Shared(Bytes::from_owner(Charged { bytes, _memory: memory })));
+    }
+    records
+}
+
+struct Charged {
+    bytes: Bytes,
+    _memory: BytePermit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 
@@ -263,7 +288,7 @@ impl<'a> PurgatoryRegistration<'a> {
     fn register(request: &'a Fetch, attempt: &ReadAttempt) -> Self {
         let delayed_fetch = DelayedFetch::new(request.bytes_min.saturating_sub(attempt.bytes));
         for (requested, result) in request.partitions.iter().zip(&attempt.results) {
-            if let Some(purgatory) = purgatory_of(requested) {
+            if let Some(purgatory) = purgatory_of(&requested.partition) {
                 let bytes_read = result.as_ref().map_or(0, |fetched| fetched.records.len);
                 let bytes_left = requested.bytes_max.saturating_sub(bytes_read);
                 purgatory.register(&delayed_fetch, request.isolation, bytes_left);
@@ -275,14 +300,15 @@ impl<'a> PurgatoryRegistration<'a> {
 
 impl Drop for PurgatoryRegistration<'_> {
     fn drop(&mut self) {
-        for purgatory in self.request.partitions.iter().filter_map(purgatory_of) {
+        let partitions = self.request.partitions.iter().map(|requested| &requested.partition);
+        for purgatory in partitions.filter_map(purgatory_of) {
             purgatory.deregister(&self.delayed_fetch);
         }
     }
 }
 
-fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
-    match &requested.partition {
+pub fn purgatory_of(partition: &Lookup) -> Option<&FetchPurgatory> {
+    match partition {
         Lookup::Open(partition) => Some(partition.purgatory()),
         Lookup::Closed(closed) => Some(closed.purgatory()),
         Lookup::Unknown => None,
@@ -291,7 +317,7 @@ fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
 
 fn record_fetch(metrics: &Metrics, results: &[Result<Fetched, FetchError>]) {
     let failed = results.iter().filter(|result| result.is_err()).count();
-    let bytes: usize = results.iter().flatten().map(|record_fetch| record_fetch.records.len).sum();
+    let bytes: usize = results.iter().flatten().map(|fetched| fetched.records.len).sum();
     metrics.fetch_requests.add(as_u64(results.len()));
     metrics.bytes_out.add(as_u64(bytes));
     if failed > 0 {

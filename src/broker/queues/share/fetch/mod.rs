@@ -11,7 +11,7 @@ mod registration;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker_operations::data::fetch::DOWNLOAD_WAIT_MAX;
+use highwater_broker_operations::data::fetch::{DOWNLOAD_WAIT_MAX, purgatory_of, unless_pressure};
 use highwater_broker_partitions::registry::Lookup;
 use highwater_env::off_thread;
 use highwater_log::Isolation;
@@ -24,9 +24,6 @@ use super::resolver::{MayRead, Resolver};
 use super::sessions::ShareSession;
 use super::working_set::{Resolved, WorkingSet};
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
-
-/// A fetch that has waited this long completes early if other requests are waiting for memory.
-const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
 
 /// How much a fetch may return, and how long it waits.
 #[derive(Clone, Copy, Debug)]
@@ -214,7 +211,7 @@ impl Fetcher {
         let Self { session, settings, limits, set, targets, .. } = self;
         let reading = Reading { session, settings, limits: *limits, source: Source::Cached };
         for target in targets.iter_mut().filter(|target| target.is_drained()) {
-            let Some(log) = target.purgatory() else { continue };
+            let Some(log) = purgatory_of(&target.log) else { continue };
             let watched = set.watch(&target.share, log);
             // The watches miss what has changed since the last pass.
             target.check_for_records(reading);
@@ -304,18 +301,8 @@ impl Fetcher {
     fn deadline(&self) -> impl Future<Output = ()> + Send + use<> {
         let delivery = Arc::clone(&self.session.group.delivery);
         let wait = self.limits.wait;
-        let deadline = delivery.env.clock.sleep(self.limits.wait);
-        async move {
-            let pressure = async {
-                delivery.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
-                delivery.memory.wait_for_waiter().await;
-            };
-            tokio::select! {
-                biased;
-                () = deadline => {}
-                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
-            }
-        }
+        let deadline = delivery.env.clock.sleep(wait);
+        async move { unless_pressure(deadline, wait, &*delivery.env.clock, &delivery.memory).await }
     }
 }
 

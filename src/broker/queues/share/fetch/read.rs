@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use highwater_broker_operations::data::fetch::read_failed;
 use highwater_broker_partitions::log_dir::open_logs::FILES_PER_RESPONSE_MAX;
-use highwater_broker_partitions::partition::{FetchPurgatory, Partition};
+use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::{Lookup, Readable};
 use highwater_log::{BatchQuery, BatchRead, ReadError, ReadLimit, Slice};
 use highwater_storage::remote::{is_cache_miss, without_waiting};
@@ -124,14 +124,6 @@ impl Target {
 
     pub(super) fn is_drained(&self) -> bool {
         self.found_nothing && self.error.is_none() && self.acquired.is_empty()
-    }
-
-    pub(super) fn purgatory(&self) -> Option<&FetchPurgatory> {
-        match &self.log {
-            Lookup::Open(partition) => Some(partition.purgatory()),
-            Lookup::Closed(closed) => Some(closed.purgatory()),
-            Lookup::Unknown => None,
-        }
     }
 
     /// Returns false if no record could be acquired, whatever the log has.

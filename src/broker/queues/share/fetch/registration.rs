@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_broker_operations::data::fetch::purgatory_of;
 use highwater_broker_partitions::partition::{Competitors, DelayedFetch};
 
 use super::read::{Outcome, Reading, Source, Target};
@@ -53,7 +54,7 @@ impl Registration {
     fn register(&self, target: &Target) {
         let isolation = self.settings.isolation();
         target.share.waiters.register(&self.waiter, isolation, usize::MAX);
-        let Some(log) = target.purgatory() else { return };
+        let Some(log) = purgatory_of(&target.log) else { return };
         // While the window is full, appends change nothing.
         if !target.has_room(&self.settings) {
             return;
@@ -67,7 +68,7 @@ impl Registration {
 
     fn deregister(&self, mut target: Target) {
         target.share.waiters.deregister(&self.waiter);
-        let Some(log) = target.purgatory() else { return };
+        let Some(log) = purgatory_of(&target.log) else { return };
         if !self.is_queued {
             return log.deregister(&self.waiter);
         }
@@ -75,7 +76,7 @@ impl Registration {
         log.leave_queue(competitors, &self.waiter);
         // Only a fetch that has been woken can have had the turn.
         if self.waiter.is_satisfied() && self.may_have_records(&mut target) {
-            target.purgatory().inspect(|log| log.wake_next(competitors));
+            purgatory_of(&target.log).inspect(|log| log.wake_next(competitors));
         }
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_broker_operations::data::fetch::charged_records;
 use highwater_broker_peers::PeerRequest;
-use highwater_env::{ByteBudget, BytePermit};
-use highwater_log::{Part, Slice};
+use highwater_env::ByteBudget;
+use highwater_log::Slice;
 use highwater_types::Offset;
 use highwater_types::wire::{Nullable, StructReader, StructWriter, Wire, WireError, wire_structs};
 
@@ -228,28 +229,12 @@ impl PartitionResponse {
 
     /// The records count against `pool` for as long as they exist.
     pub(super) fn into_records(self, pool: &Arc<ByteBudget>) -> (Slice, Vec<AcquiredRange>) {
-        let len = self.records.len();
-        let mut memory = pool.empty_permit();
-        memory.resize(len);
-        let charged = Bytes::from_owner(Charged { bytes: self.records, _memory: memory });
         let acquired = self.acquired.iter().map(|acquired| AcquiredRange {
             offsets: Offset::new(acquired.first)..Offset::new(acquired.end),
             delivery_count: acquired.delivery_count,
             load_id: acquired.load_id,
         });
-        let parts = (len > 0).then_some(Part::Shared(charged)).into_iter().collect();
-        (Slice { parts, len }, acquired.collect())
-    }
-}
-
-struct Charged {
-    bytes: Bytes,
-    _memory: BytePermit,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        (charged_records(self.records, pool), acquired.collect())
     }
 }
 

@@ -34,6 +34,7 @@ impl SessionCache {
         Self { slots, sessions: DashMap::new(), inserting: Mutex::new(()) }
     }
 
+    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.sessions.len()
     }

@@ -149,23 +149,10 @@ pub trait PartitionReads {
     fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch>;
 }
 
-/// Watches nothing, so every partition is read in every fetch.
-struct Unwatched;
-
-impl PartitionReads for Unwatched {
-    fn topic_id(&self, _: usize) -> Option<TopicId> {
-        None
-    }
-
-    fn watch_if_idle(&self, _: usize, _: &dyn Fn() -> Watcher) -> Option<Watch> {
-        None
-    }
-}
-
 /// The fetch session cache of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
-    cache: Arc<SessionCache>,
+    cache: SessionCache,
     pool: Arc<ByteBudget>,
     /// The pool for reading the partitions that a request does not list itself.
     reads: Arc<ByteBudget>,
@@ -230,25 +217,11 @@ pub enum Included {
 
 impl FetchSessions {
     /// Creates a cache for `slots` sessions; 0 disables sessions.
-    pub fn new(slots: usize) -> Self {
-        Self::with_budget(slots, &ByteBudget::new(usize::MAX))
-    }
-
-    /// Like [`FetchSessions::new`], with the memory charged to `budget`.
-    pub fn with_budget(slots: usize, budget: &ByteBudget) -> Self {
+    pub(crate) fn new(slots: usize, budget: &ByteBudget) -> Self {
         Self {
-            cache: Arc::new(SessionCache::new(slots)),
+            cache: SessionCache::new(slots),
             pool: budget.pool(Pool::FetchSessions),
             reads: budget.pool(Pool::DecodedRequests),
-        }
-    }
-
-    /// Returns another handle to the same sessions.
-    pub fn share(&self) -> Self {
-        Self {
-            cache: Arc::clone(&self.cache),
-            pool: Arc::clone(&self.pool),
-            reads: Arc::clone(&self.reads),
         }
     }
 
@@ -257,18 +230,9 @@ impl FetchSessions {
         self.cache.evict_idle(now);
     }
 
-    /// Resolves the session of a request. `now` is monotonic.
+    /// Resolves the session of a request. Idle partitions are skipped as long as `conditions` are
+    /// unchanged. `now` is monotonic.
     pub fn begin(
-        &self,
-        request: SessionRequest,
-        now: Duration,
-    ) -> Result<SessionFetch, SessionError> {
-        self.begin_with_conditions(request, ReadConditions::default(), now)
-    }
-
-    /// Like [`FetchSessions::begin`]. Idle partitions are skipped as long as `conditions` are
-    /// unchanged.
-    pub fn begin_with_conditions(
         &self,
         request: SessionRequest,
         conditions: ReadConditions,
@@ -286,17 +250,7 @@ impl FetchSessions {
         } else {
             Kind::Full { uses_topic_ids: request.uses_topic_ids, conditions }
         };
-        Ok(SessionFetch { partitions: request.asked, filter: None, kind })
-    }
-
-    /// Returns the number of sessions.
-    pub fn len(&self) -> usize {
-        self.cache.len()
-    }
-
-    /// Returns true if there are no sessions.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        Ok(SessionFetch::new(request.asked, kind))
     }
 
     fn begin_incremental(
@@ -326,11 +280,7 @@ impl FetchSessions {
         if locked.is_empty() {
             drop(locked);
             self.cache.remove(request.session_id);
-            return Ok(SessionFetch {
-                partitions: request.asked,
-                filter: None,
-                kind: Kind::Sessionless,
-            });
+            return Ok(SessionFetch::new(request.asked, Kind::Sessionless));
         }
         locked.last_used = now;
         locked.epoch = next_epoch(locked.epoch);
@@ -345,11 +295,7 @@ impl FetchSessions {
             memory: self.reads.empty_permit(),
             is_partial: false,
         };
-        Ok(SessionFetch {
-            partitions: fetch.select(&locked),
-            filter: None,
-            kind: Kind::Incremental(fetch),
-        })
+        Ok(SessionFetch::new(fetch.select(&locked), Kind::Incremental(fetch)))
     }
 
     /// Adds `partitions` to a new session if there is a slot and memory for it.
@@ -371,6 +317,10 @@ impl FetchSessions {
 }
 
 impl SessionFetch {
+    fn new(partitions: Vec<(SessionPartition, PartitionFetchParams)>, kind: Kind) -> Self {
+        Self { partitions, filter: None, kind }
+    }
+
     /// Ends the fetch without reading, and returns the session id of its empty response. The
     /// partitions stay active, and a full fetch opens no session.
     pub fn skip(self) -> i32 {
@@ -381,20 +331,9 @@ impl SessionFetch {
     }
 
     /// Records the results of the read, one for each of `self.partitions`. For a full fetch, opens
-    /// a session if the cache has capacity. `now` is monotonic.
+    /// a session if the cache has capacity. Partitions that `partition_reads` finds idle are not
+    /// read again until they change. `now` is monotonic.
     pub fn finish(
-        self,
-        sessions: &FetchSessions,
-        summaries: &[ReadSummary],
-        now: Duration,
-        random: &dyn Random,
-    ) -> Result<SessionResponse, SessionError> {
-        self.record(sessions, summaries, &Unwatched, now, random)
-    }
-
-    /// Like [`SessionFetch::finish`]. Partitions that `partition_reads` finds idle are not read
-    /// again until they change.
-    pub fn record(
         &self,
         sessions: &FetchSessions,
         summaries: &[ReadSummary],

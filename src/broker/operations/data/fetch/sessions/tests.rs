@@ -56,7 +56,8 @@ struct Client {
 
 impl Client {
     fn new(slots: usize) -> Self {
-        Self { sessions: FetchSessions::new(slots), random: SeededRandom::new(7), now: START }
+        let sessions = FetchSessions::new(slots, &ByteBudget::new(usize::MAX));
+        Self { sessions, random: SeededRandom::new(7), now: START }
     }
 
     fn fetch(
@@ -64,14 +65,27 @@ impl Client {
         request: SessionRequest,
         summaries: &[ReadSummary],
     ) -> Result<SessionResponse, SessionError> {
-        let fetch = self.sessions.begin(request, self.now)?;
-        fetch.finish(&self.sessions, summaries, self.now, &self.random)
+        let fetch = self.sessions.begin(request, ReadConditions::default(), self.now)?;
+        fetch.finish(&self.sessions, summaries, &Unwatched, self.now, &self.random)
     }
 
     /// Opens a session for empty `partitions`.
     fn open(&self, partitions: &[i32]) -> i32 {
         let summaries = vec![summary(0, 0); partitions.len()];
         self.fetch(request(0, 0, partitions), &summaries).expect("a full fetch").session_id
+    }
+}
+
+/// Watches nothing, so every partition is read in every fetch.
+struct Unwatched;
+
+impl PartitionReads for Unwatched {
+    fn topic_id(&self, _: usize) -> Option<TopicId> {
+        None
+    }
+
+    fn watch_if_idle(&self, _: usize, _: &dyn Fn() -> Watcher) -> Option<Watch> {
+        None
     }
 }
 
@@ -99,7 +113,8 @@ fn partitions_that_got_records_are_served_last_next_time() {
     let client = Client::new(10);
     let id = client.open(&[0, 1, 2]);
     client.fetch(request(id, 1, &[]), &[summary(9, 1), summary(0, 0), summary(0, 0)]).unwrap();
-    let fetch = client.sessions.begin(request(id, 2, &[]), START).unwrap();
+    let fetch =
+        client.sessions.begin(request(id, 2, &[]), ReadConditions::default(), START).unwrap();
     assert_eq!(partition_indexes(&fetch), [1, 2, 0]);
 }
 
@@ -110,9 +125,10 @@ fn a_request_changes_adds_and_forgets_partitions() {
     let mut change = request(id, 1, &[2]);
     change.asked.push((partition(1), params(50)));
     change.forgotten.push(partition(0));
-    let fetch = client.sessions.begin(change, START).unwrap();
+    let fetch = client.sessions.begin(change, ReadConditions::default(), START).unwrap();
     assert_eq!(fetch.partitions, [(partition(1), params(50)), (partition(2), params(0))]);
-    let response = fetch.finish(&client.sessions, &[summary(0, 0); 2], START, &client.random);
+    let response =
+        fetch.finish(&client.sessions, &[summary(0, 0); 2], &Unwatched, START, &client.random);
     let included = Included::Marked(vec![false, true]);
     assert_eq!(response.unwrap().included, included, "an added partition is always sent");
 }
@@ -144,7 +160,8 @@ fn a_changed_log_start_offset_is_sent() {
 fn an_unknown_session_a_wrong_epoch_and_mixed_topic_ids_are_rejected() {
     let client = Client::new(10);
     let id = client.open(&[0]);
-    let begin = |request| client.sessions.begin(request, START).map(|_| ());
+    let begin =
+        |request| client.sessions.begin(request, ReadConditions::default(), START).map(|_| ());
     assert_eq!(begin(request(id.wrapping_add(1).max(1), 1, &[])), Err(SessionError::NotFound));
     assert_eq!(begin(request(0, 1, &[])), Err(SessionError::NotFound));
     assert_eq!(begin(request(id, 2, &[])), Err(SessionError::WrongEpoch));
@@ -157,9 +174,10 @@ fn an_unknown_session_a_wrong_epoch_and_mixed_topic_ids_are_rejected() {
 fn a_fetch_that_finishes_after_the_next_one_started_is_rejected() {
     let client = Client::new(10);
     let id = client.open(&[0]);
-    let slow = client.sessions.begin(request(id, 1, &[]), START).unwrap();
+    let slow =
+        client.sessions.begin(request(id, 1, &[]), ReadConditions::default(), START).unwrap();
     client.fetch(request(id, 2, &[]), &[summary(0, 0)]).unwrap();
-    let late = slow.finish(&client.sessions, &[summary(5, 5)], START, &client.random);
+    let late = slow.finish(&client.sessions, &[summary(5, 5)], &Unwatched, START, &client.random);
     assert_eq!(late, Err(SessionError::WrongEpoch));
 }
 
@@ -172,7 +190,7 @@ fn full_fetches_close_the_session_they_name() {
     assert_eq!(response.session_id, NO_SESSION);
     let response = client.fetch(request(b, 0, &[0]), &[summary(0, 0)]).unwrap();
     assert!(response.session_id != b && response.session_id > 0);
-    assert_eq!(client.sessions.len(), 1);
+    assert_eq!(client.sessions.cache.len(), 1);
 }
 
 #[test]
@@ -183,7 +201,7 @@ fn a_session_that_forgets_everything_ends() {
     change.forgotten.push(partition(0));
     let response = client.fetch(change, &[]).unwrap();
     assert_eq!(response.session_id, NO_SESSION);
-    assert!(client.sessions.is_empty());
+    assert_eq!(client.sessions.cache.len(), 0);
 }
 
 #[test]
@@ -221,7 +239,7 @@ fn without_slots_there_are_no_sessions() {
 fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
     // A pool of 64 KiB holds one session of 100 partitions.
     let budget = ByteBudget::new(256 << 10);
-    let mut client = Client { sessions: FetchSessions::with_budget(10, &budget), ..Client::new(0) };
+    let mut client = Client { sessions: FetchSessions::new(10, &budget), ..Client::new(0) };
     let hundred: Vec<i32> = (0..100).collect();
     let first = client.open(&hundred);
     assert_ne!(first, NO_SESSION);
@@ -238,16 +256,19 @@ fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
 #[test]
 fn partitions_are_read_in_turns_when_memory_is_short() {
     let budget = ByteBudget::new(512 << 10);
-    let client = Client { sessions: FetchSessions::with_budget(10, &budget), ..Client::new(0) };
+    let client = Client { sessions: FetchSessions::new(10, &budget), ..Client::new(0) };
     let id = client.open(&(0..60).collect::<Vec<_>>());
     let _others = budget.try_take(budget.limit_bytes() - budget.used_bytes()).unwrap();
     let mut read = Vec::new();
     for epoch in 1..=2 {
-        let fetch = client.sessions.begin(request(id, epoch, &[]), client.now).unwrap();
+        let fetch = client
+            .sessions
+            .begin(request(id, epoch, &[]), ReadConditions::default(), client.now)
+            .unwrap();
         assert!(!fetch.may_wait());
         read.extend(partition_indexes(&fetch));
         let summaries = vec![summary(0, 0); fetch.partitions.len()];
-        fetch.finish(&client.sessions, &summaries, client.now, &client.random).unwrap();
+        fetch.finish(&client.sessions, &summaries, &Unwatched, client.now, &client.random).unwrap();
     }
     assert_eq!(read, (0..60).collect::<Vec<_>>());
 }
