@@ -11,9 +11,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{ByteBudget, BytePermit, Clock, Pool, SystemClock};
+use highwater_env::{ByteBudget, BytePermit, Clock, Pool};
 use highwater_observe::LogInterval;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::*;
 
 /// One response may use at most this fraction (1/n) of the whole budget.
 const RESPONSE_SHARE: usize = 2;
@@ -47,12 +49,7 @@ pub struct ResponsePermit {
 
 impl ResponseMemory {
     /// `limit_bytes` is the memory limit of the process, if it has one.
-    pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
-        Self::with_clock(budget, limit_bytes, Arc::new(SystemClock::default()))
-    }
-
-    /// Like [`Self::new`], with the clock that times out waits for memory.
-    pub(super) fn with_clock(
+    pub(super) fn new(
         budget: Arc<ByteBudget>,
         limit_bytes: Option<u64>,
         clock: Arc<dyn Clock>,
@@ -122,12 +119,16 @@ impl ResponsePermit {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use highwater_env::SystemClock;
+
+    fn memory_of(budget: Arc<ByteBudget>) -> Arc<ResponseMemory> {
+        ResponseMemory::new(budget, None, Arc::new(SystemClock::default()))
+    }
 
     #[tokio::test]
     async fn a_response_waits_for_memory_and_times_out() {
         let budget = ByteBudget::new(400);
-        let memory = Arc::into_inner(ResponseMemory::new(Arc::clone(&budget), None));
+        let memory = Arc::into_inner(memory_of(Arc::clone(&budget)));
         let memory =
             ResponseMemory { timeout: Duration::from_millis(1), ..memory.expect("not shared") };
         let mut first = memory.take(60).await.expect("the pool is empty");
@@ -141,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_oversized_response_takes_the_whole_pool() {
-        let memory = ResponseMemory::new(ByteBudget::new(400), None);
+        let memory = memory_of(ByteBudget::new(400));
         let huge = memory.take(1_000).await.expect("it takes the whole pool");
         assert!(memory.try_take(1).is_none());
         drop(huge);

@@ -82,13 +82,14 @@ pub(super) fn start_directories(
                 sync_threads.add(queues);
                 discard_inherited(&directory, &being_deleted, &held, image);
                 add_partitions(&mut found, held, &directory, image, node);
-                future_logs.extend(futures.into_iter().map(|(name, directory_name)| {
-                    DiscoveredFutureLog {
+                for (name, directory_name) in futures {
+                    let path = directory.path().join(directory_name);
+                    future_logs.push(DiscoveredFutureLog {
                         name,
-                        path: directory.path().join(directory_name),
+                        path,
                         directory: Arc::clone(&directory),
-                    }
-                }));
+                    });
+                }
                 directories.push(directory);
             }
             Err(error) if path != args.metadata.directory() && !error.is_out_of_descriptors() => {
@@ -223,7 +224,7 @@ fn update_directory_assignments(
     if corrections.is_empty() {
         return;
     }
-    corrections.sort_unstable_by_key(|corrections| (corrections.topic, corrections.partition));
+    corrections.sort_unstable_by_key(|assigned| (assigned.topic, assigned.partition));
     info!(
         partitions = corrections.len(),
         "updating log directory assignments in the metadata to match the disks"

@@ -123,8 +123,7 @@ fn find_displaced<'a>(
     }
     displaced.retain(|(topic, log)| {
         let Some(root) = roots.get(&(log.name, Some(log.assigned))) else { return true };
-        let has_original = is_log_of(files, &root.join(log.name.to_string()), *topic);
-        !has_original
+        !is_log_of(files, &root.join(log.name.to_string()), *topic)
     });
     displaced.into_iter().map(|(_, log)| log).collect()
 }

@@ -101,7 +101,7 @@ pub(super) fn recover_future_logs(
             }
             continue;
         };
-        let state = topic.partition(future_log.name.partition);
+        let state = topic.partition(index);
         let facts = FutureLogState {
             future_dir: future_log.directory.id(),
             current_dir: found.get(&future_log.name).map(|directory| directory.id()),
@@ -111,12 +111,8 @@ pub(super) fn recover_future_logs(
         match recovery_action(facts) {
             RecoveryAction::Promote => promote(args, scheduler, found, &future_log),
             RecoveryAction::Resume if resumed.insert(future_log.name.clone()) => {
-                moves.push(Move::new(
-                    future_log.name,
-                    topic.id,
-                    future_log.directory,
-                    future_log.path,
-                ));
+                let DiscoveredFutureLog { name, path, directory } = future_log;
+                moves.push(Move::new(name, topic.id, directory, path));
             }
             RecoveryAction::Resume | RecoveryAction::Delete => remove(files, &future_log.path),
             RecoveryAction::Keep => {

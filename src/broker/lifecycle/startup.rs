@@ -67,10 +67,11 @@ impl Broker {
         broker.coordinators.start_reconciliation(&context);
         broker.coordinators.start_offset_rewind();
         broker.resume_moves(moves);
-        broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
-            path: broker.settings.metadata_log_dir.clone(),
-            source,
-        })?;
+        let path = broker.settings.metadata_log_dir.clone();
+        broker
+            .background
+            .start_tiering()
+            .map_err(|source| OpenDirectoryError::Io { path, source })?;
         Ok(broker)
     }
 
@@ -134,7 +135,7 @@ impl Broker {
         Self {
             share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
             data_plane,
-            response_memory: ResponseMemory::with_clock(
+            response_memory: ResponseMemory::new(
                 Arc::clone(&context.budget),
                 context.settings.memory_limit_bytes,
                 Arc::clone(&context.env.clock),

@@ -27,9 +27,7 @@ pub enum ShareReset {
 impl Destination {
     /// The ids of the local groups of all types.
     pub async fn groups(&self) -> Result<Vec<String>, DestinationError> {
-        let add = |groups: &mut Vec<_>, group: ListedGroup| groups.push(group.id.to_string());
-        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
-        Ok(listed.map_err(CoordinatorError::from)?)
+        self.list_groups(|group| Some(group.id)).await
     }
 
     /// The sorted ids of the groups whose members consume one of `topics`.
@@ -40,13 +38,10 @@ impl Destination {
         if topics.is_empty() {
             return Ok(Vec::new());
         }
-        let add = |groups: &mut Vec<_>, group: ListedGroup| {
-            groups.extend((group.members > 0).then_some(group));
-        };
-        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        let with_members = self.list_groups(|group| (group.members > 0).then_some(group)).await?;
         let topics = Arc::new(topics);
         let mut ids = Vec::new();
-        for group in listed.map_err(CoordinatorError::from)? {
+        for group in with_members {
             let is_consuming = if is_share_group(&group) {
                 let offsets = self.share_offsets(&group.id).await?;
                 offsets.keys().any(|name| topics.contains(&name.topic))
@@ -121,12 +116,9 @@ impl Destination {
         topics: &[Arc<Topic>],
         reset: ShareReset,
     ) -> Result<(), DestinationError> {
-        let add = |groups: &mut Vec<_>, group: ListedGroup| {
-            groups.extend(is_share_group(&group).then_some(group.id));
-        };
-        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        let groups = self.list_groups(|group| is_share_group(&group).then_some(group.id)).await?;
         let topics: HashMap<_, _> = topics.iter().map(|topic| (&topic.name, topic)).collect();
-        for group in listed.map_err(CoordinatorError::from)? {
+        for group in groups {
             let lowered = |(name, offset): (TopicPartition, Offset)| {
                 let log = self.log(topics.get(&name.topic)?.id, name.partition).ok()?;
                 let end = log.known_end();
@@ -154,6 +146,15 @@ impl Destination {
             Err(ShareGroupRequestError::Group(ShareGroupError::NotEmpty)) => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    async fn list_groups<T: Send + 'static>(
+        &self,
+        select: fn(ListedGroup) -> Option<T>,
+    ) -> Result<Vec<T>, DestinationError> {
+        let add = move |groups: &mut Vec<T>, group: ListedGroup| groups.extend(select(group));
+        let listed = self.session().fold_groups(ListGroups::default(), Vec::new(), add).await;
+        Ok(listed.map_err(CoordinatorError::from)?)
     }
 }
 

@@ -108,9 +108,10 @@ impl LocalLog {
         offset: Offset,
         visit: impl FnOnce(&StoredBatch<'_>) -> T,
     ) -> io::Result<Option<T>> {
-        let Some(partition) = self.0.as_ref().filter(|_| self.offsets().contains(&offset)) else {
+        let Some(partition) = &self.0 else { return Ok(None) };
+        if !self.offsets().contains(&offset) {
             return Ok(None);
-        };
+        }
         let view = partition.offsets().view;
         let bytes = read_batches(&view, offset..view.log_end);
         partition.files_were_read();
@@ -281,16 +282,16 @@ impl Destination {
         log: &LocalLog,
         pending: &HashSet<(TopicPartition, ProducerId)>,
     ) -> Result<Vec<AbortedTransaction>, DestinationError> {
-        let Some(partition) = log.0.as_ref().filter(|_| log.first_open().is_some()) else {
+        let (Some(partition), Some(_)) = (&log.0, log.first_open()) else {
             return Ok(Vec::new());
         };
         let now = self.0.env.clock.wall();
         let producers = partition.lock().log.active_producers();
         let mut aborted = Vec::new();
-        for producer in producers
-            .into_iter()
-            .filter(|producer| !pending.contains(&(partition.name(), producer.id)))
-        {
+        for producer in producers {
+            if pending.contains(&(partition.name(), producer.id)) {
+                continue;
+            }
             let Some(first_offset) = producer.transaction_start else { continue };
             let marker = marker_for(&producer, TransactionResult::Abort);
             let origin = Origin::Marker(marker.version);

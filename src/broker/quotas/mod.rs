@@ -226,13 +226,8 @@ impl Quotas {
         let mut tenants = Vec::new();
         self.counters.for_each(self.clock.monotonic(), |key, tenant, counter| {
             let Counter { used, throttled, .. } = *counter;
-            tenants.push(TenantStats {
-                key,
-                tenant: tenant.clone(),
-                rate: counter.bucket.limit().rate,
-                used,
-                throttled,
-            });
+            let rate = counter.bucket.limit().rate;
+            tenants.push(TenantStats { key, tenant: tenant.clone(), rate, used, throttled });
         });
         let totals = QuotaKey::ALL.map(|key| {
             let Totals { throttled, throttle_ms } = &self.totals[key as usize];
@@ -286,12 +281,11 @@ fn is_limited(table: &QuotaTable, key: QuotaKey, tenant: &Tenant) -> bool {
         Tenant::Client { user, client_id } => {
             // No entity has an empty name, so that stands for any name without its own quota.
             let [user, client_id] = [user, client_id].map(Option::as_deref);
-            table.for_client(key, user.unwrap_or(""), client_id.unwrap_or("")).is_some_and(
-                |limit| {
-                    (limit.user == Match::Absent) == user.is_none()
-                        && (limit.client_id == Match::Absent) == client_id.is_none()
-                },
-            )
+            let limit = table.for_client(key, user.unwrap_or(""), client_id.unwrap_or(""));
+            limit.is_some_and(|limit| {
+                (limit.user == Match::Absent) == user.is_none()
+                    && (limit.client_id == Match::Absent) == client_id.is_none()
+            })
         }
         Tenant::Address(address) => table.for_address(Some(*address)).is_some(),
         Tenant::Overflow(_) => false,

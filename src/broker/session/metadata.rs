@@ -71,12 +71,9 @@ impl Session {
         self.subject()?;
         match topic {
             TopicRef::Name(name) => Some(check(name)),
-            TopicRef::Id(id) => self
-                .broker()
-                .metadata
-                .image()
-                .topic_by_id(id)
-                .map(|topic| check(topic.name.as_str())),
+            TopicRef::Id(id) => {
+                Some(check(self.broker().metadata.image().topic_by_id(id)?.name.as_str()))
+            }
         }
     }
 

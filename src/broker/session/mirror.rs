@@ -29,9 +29,10 @@ impl Session {
         let session = self.clone();
         Ok(Box::pin(async move {
             let response = session.call_mirror(request).await;
-            let topics = response.partitions.chunk_by(|a, b| a.topic == b.topic);
-            for (change, partitions) in std::iter::from_fn(|| change).zip(topics) {
-                session.audit(change, &partitions[0].topic);
+            if let Some(change) = change {
+                for partitions in response.partitions.chunk_by(|a, b| a.topic == b.topic) {
+                    session.audit(change, &partitions[0].topic);
+                }
             }
             response
         }))
@@ -39,10 +40,7 @@ impl Session {
 
     /// Fails if a front end must not create `topic` for itself, because it would hide the source's.
     pub fn check_not_reserved(&self, topic: &str) -> Result<(), ReadOnlyTopic> {
-        match self.broker().admin().is_reserved(topic) {
-            true => Err(ReadOnlyTopic),
-            false => Ok(()),
-        }
+        if self.broker().admin().is_reserved(topic) { Err(ReadOnlyTopic) } else { Ok(()) }
     }
 
     pub fn mirror_metrics(&self) -> Option<&Arc<MirrorMetrics>> {

@@ -1,17 +1,15 @@
 //! Delays the response to an admin request until every live broker has applied its changes, so that
 //! the caller's next request finds the new config, ACL, user or quota wherever it goes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_broker_peers::PeerRequest;
 use highwater_metadata::leaders::LiveBrokers;
-use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 
 use super::Session;
-use crate::{Broker, Step};
+use crate::Broker;
 
 /// A broker whose image has lacked a change for a second stops serving clients, so a longer wait
 /// for one that does not respond gains nothing.
@@ -54,8 +52,4 @@ impl Session {
         join_all(calls).await;
         response
     }
-}
-
-pub(super) fn serve(_: &Arc<Broker>, _: BrokerId, _: AwaitMetadata) -> Step<MetadataApplied> {
-    Step::Now(MetadataApplied {})
 }

@@ -50,17 +50,15 @@ impl Session {
         let image = self.cluster_metadata(Operation::Describe)?.image;
         let members = self.deployment().members(&image);
         if let Some(controller) = members.and_then(|image| image.broker(image.controller()?)) {
-            let listeners = controller.endpoints.iter();
+            let listeners =
+                controller.endpoints.iter().map(|at| (at.name.clone(), at.host.clone(), at.port));
+            // Each controller has registered later than the one before.
+            let epoch = controller.broker_epoch.try_into().unwrap_or(i32::MAX);
             return Ok(QuorumDescription {
                 leader: ReplicaKey { id: controller.broker_id, directory: DirectoryId::ZERO },
-                // Each controller has registered later than the one before.
-                leader_epoch: LeaderEpoch::new(
-                    controller.broker_epoch.try_into().unwrap_or(i32::MAX),
-                ),
+                leader_epoch: LeaderEpoch::new(epoch),
                 high_watermark: image.end_offset,
-                listeners: listeners
-                    .map(|listener| (listener.name.clone(), listener.host.clone(), listener.port))
-                    .collect(),
+                listeners: listeners.collect(),
             });
         }
         let voters = image.quorum.voters.iter();
@@ -123,10 +121,8 @@ impl Session {
         if self.leaders_can_move() {
             return Err(MembershipError::NoQuorum.into());
         }
-        Err(self
-            .membership(&self.metadata().image)
-            .reject_voter_change(change, cluster_id, voter)
-            .into())
+        let image = self.broker().metadata.image();
+        Err(self.membership(&image).reject_voter_change(change, cluster_id, voter).into())
     }
 
     fn membership<'a>(&self, image: &'a Image) -> Membership<'a> {

@@ -82,10 +82,9 @@ impl Session {
         match broker.metadata.append(records).map_err(Arc::new) {
             Ok(()) => self.audit("reassigned partitions", format_args!("{partitions} partitions")),
             Err(error) => {
-                let accepted = results.iter_mut().filter(|result| result.is_ok());
-                accepted.for_each(|result| {
-                    *result = Err(ReassignmentError::Storage(Arc::clone(&error)))
-                });
+                for result in results.iter_mut().filter(|result| result.is_ok()) {
+                    *result = Err(ReassignmentError::Storage(Arc::clone(&error)));
+                }
             }
         }
         Ok(results)

@@ -6,15 +6,13 @@ use std::sync::Arc;
 use highwater_env::Shutdown;
 use highwater_metadata::Image;
 use highwater_metadata::scram::{ScramChange, ScramChangeError, StoredCredentials};
-use highwater_security::Principal;
-use highwater_security::Secret;
 use highwater_security::acl::{Operation, Resource};
-use highwater_security::sasl::Mechanism;
 use highwater_security::sasl::scram::password::PasswordCheck;
 use highwater_security::sasl::scram::{Credentials, ScramMechanism, ScramUser};
 use highwater_security::sasl::{
-    Context, Exchange, Rejection, SaslListener, Step, StoredCredential,
+    Context, Exchange, Mechanism, Rejection, SaslListener, Step, StoredCredential,
 };
+use highwater_security::{Principal, Secret};
 
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
 
@@ -35,15 +33,10 @@ impl Session {
         let image = broker.metadata.image();
         // It is random and stored, and no response to an unauthenticated client has it.
         let node_secret = &broker.metadata.directory_id().to_bytes();
-        exchange.step(
-            token,
-            &Context {
-                credentials: StoredCredentials { image: &image, tokens: broker.tokens.as_deref() },
-                node_secret,
-                random: &*broker.env.random,
-                now: self.clock().wall(),
-            },
-        )
+        let credentials = StoredCredentials { image: &image, tokens: broker.tokens.as_deref() };
+        let random = &*broker.env.random;
+        exchange
+            .step(token, &Context { credentials, node_secret, random, now: self.clock().wall() })
     }
 
     /// Returns the session that replaces this one once its caller has authenticated.

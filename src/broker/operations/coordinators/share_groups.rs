@@ -16,9 +16,11 @@ use highwater_config::share::ShareSettings;
 use highwater_coordinator::groups::{GroupCommand, requests};
 use highwater_coordinator::runtime::{Coordinator, ShardRef};
 use highwater_coordinator::share::{ShareGroupCommand, StateChanges, TopicIdPartition};
-use highwater_coordinator::share_state::{SharePartitionKey, ShareStates};
+use highwater_coordinator::share_state::{
+    SharePartitionKey, ShareStateCommand, ShareStateEffect, ShareStates,
+};
 use highwater_coordinator::{GroupId, Request};
-use highwater_env::{BoxFuture, Step};
+use highwater_env::{self as env, BoxFuture, Step, off_thread};
 use highwater_metadata::ConfigResource;
 use highwater_observe::CoordinatorOf;
 use highwater_types::Offset;

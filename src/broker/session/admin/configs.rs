@@ -68,9 +68,8 @@ impl Session {
             Mode::ValidateOnly => Vec::new(),
         };
         let outcomes = self.broker().admin().alter_configs(request);
-        for (outcome, keys) in
-            outcomes.iter().zip(keys).filter(|(outcome, _)| outcome.result.is_ok())
-        {
+        let changed = outcomes.iter().zip(keys).filter(|(outcome, _)| outcome.result.is_ok());
+        for (outcome, keys) in changed {
             let ResourceName { kind, name } = &outcome.resource;
             self.audit_with("changed configs", format_args!("{kind:?}:{name}"), keys);
         }
@@ -130,9 +129,17 @@ impl MetadataView {
     /// subscription, and every group that has configs, whether or not the group exists.
     pub fn config_resources(&self, resource_type: ResourceType) -> Vec<String> {
         let mut names: Vec<String> = match resource_type {
-            ResourceType::Group => self.image.configs.keys().filter_map(group_name).collect(),
-            ResourceType::ClientMetrics => {
-                self.image.configs.keys().filter_map(subscription_name).collect()
+            ResourceType::Group | ResourceType::ClientMetrics => {
+                let names = self.image.configs.keys().filter_map(|resource| {
+                    match (resource, resource_type) {
+                        (ConfigResource::Group(name), ResourceType::Group)
+                        | (ConfigResource::ClientMetrics(name), ResourceType::ClientMetrics) => {
+                            Some(name)
+                        }
+                        _ => None,
+                    }
+                });
+                names.cloned().collect()
             }
             ResourceType::BrokerLogger | ResourceType::Broker => {
                 self.image.brokers.keys().map(ToString::to_string).collect()
@@ -146,21 +153,5 @@ impl MetadataView {
     /// The approximate number of config resources, for estimating the size of a response.
     pub fn config_resource_count(&self) -> usize {
         self.topic_count() + self.image.configs.len()
-    }
-}
-
-fn subscription_name(resource: &ConfigResource) -> Option<String> {
-    let ConfigResource::ClientMetrics(name) = resource else { return None };
-    Some(name.clone())
-}
-
-fn group_name(resource: &ConfigResource) -> Option<String> {
-    match resource {
-        ConfigResource::Group(name) => Some(name.clone()),
-        ConfigResource::Topic(_)
-        | ConfigResource::Broker(_)
-        | ConfigResource::ClusterDefault
-        | ConfigResource::ClientMetrics(_)
-        | ConfigResource::Other { .. } => None,
     }
 }

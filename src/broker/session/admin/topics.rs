@@ -153,11 +153,8 @@ impl Session {
                 allowed.push(TopicToDelete { name, id });
             } else {
                 // Not passed to the broker, because the topic could be created in the meantime.
-                missing.push(DeleteTopicOutcome {
-                    name,
-                    id,
-                    result: Err(DeleteTopicError::UnknownName.into()),
-                });
+                let result = Err(DeleteTopicError::UnknownName.into());
+                missing.push(DeleteTopicOutcome { name, id, result });
             }
         }
         let mut throttled = self.throttle_deletions(&mut allowed, over_quota);
@@ -212,7 +209,7 @@ impl Session {
         Screened { outcomes, denied }
     }
 
-    pub(in crate::session) fn authorize_creation(&self, topic: &str) -> bool {
+    pub(crate) fn authorize_creation(&self, topic: &str) -> bool {
         self.allows(Operation::Create, Resource::CLUSTER)
             || self.authorize(Operation::Create, Resource::topic(topic)).is_ok()
     }

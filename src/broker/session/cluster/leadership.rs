@@ -29,7 +29,7 @@ impl Session {
     }
 
     /// Delays a result that would move a consumer until the leadership is confirmed.
-    pub(in crate::session) fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
+    pub(crate) fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
         if !self.broker().persistence.can_be_deposed() {
             return fetch;
         }

@@ -197,6 +197,7 @@ impl<'a> Topology<'a> {
             replicas.push(leader);
         }
         let is_live = |id: &BrokerId| image.broker(*id).is_some_and(|broker| !broker.fenced);
+        let offline = replicas.iter().copied().filter(|id| self.node(*id).is_none());
         PartitionView {
             leader: match self.node(leader) {
                 Some(_) => Ok(leader),
@@ -204,11 +205,7 @@ impl<'a> Topology<'a> {
                 None => Err(NoLeader::ListenerNotFound),
             },
             isr: replicas.iter().copied().filter(is_live).collect(),
-            offline_replicas: replicas
-                .iter()
-                .copied()
-                .filter(|id| self.node(*id).is_none())
-                .collect(),
+            offline_replicas: offline.collect(),
             replicas: replicas.into(),
         }
     }
@@ -233,11 +230,7 @@ impl<'a> Topology<'a> {
         }
         let listener = &session.broker().settings.listeners[session.listener_index()].name;
         let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.name == *listener)?;
-        Some(Node {
-            id: broker.broker_id,
-            host: &endpoint.host,
-            port: endpoint.port,
-            rack: broker.rack.as_deref(),
-        })
+        let rack = broker.rack.as_deref();
+        Some(Node { id: broker.broker_id, host: &endpoint.host, port: endpoint.port, rack })
     }
 }

@@ -107,11 +107,8 @@ impl Session {
             for (result, (topic, partition)) in results.iter().zip(requested) {
                 if let (Ok(log_start), Some(topic)) = (result, topic) {
                     let name = format_args!("{topic}-{partition}");
-                    session.audit_with(
-                        "deleted records",
-                        name,
-                        format_args!("before offset {log_start}"),
-                    );
+                    let details = format_args!("before offset {log_start}");
+                    session.audit_with("deleted records", name, details);
                 }
             }
             results

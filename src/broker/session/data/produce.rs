@@ -120,10 +120,10 @@ impl Session {
     fn is_writable(&self, topic: TopicRef<'_>, client_id: &str) -> bool {
         let internal = match topic {
             TopicRef::Name(name) => is_internal(name),
-            TopicRef::Id(_) => self
-                .unfiltered_metadata()
-                .topic(topic)
-                .is_some_and(|topic| is_internal(topic.name.as_str())),
+            TopicRef::Id(id) => {
+                let image = self.broker().metadata.image();
+                image.topic_by_id(id).is_some_and(|topic| is_internal(topic.name.as_str()))
+            }
         };
         !internal || client_id == ADMIN_CLIENT_ID || self.is_internal()
     }

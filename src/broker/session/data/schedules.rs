@@ -71,7 +71,6 @@ impl Session {
         &self,
         partitions: &[(&str, PartitionIndex)],
     ) -> BoxFuture<Vec<Option<PendingSchedules>>> {
-        let broker = self.broker();
         let image = self.broker().metadata.image();
         let mut items = Vec::with_capacity(partitions.len());
         for &(name, index) in partitions {
@@ -84,9 +83,9 @@ impl Session {
             let partition = PartitionRef { topic_id, index };
             items.push((partition, partition));
         }
-        let call = broker
-            .router
-            .call_leaders(&image, items, |partitions| DescribeSchedules { partitions });
+        let router = &self.broker().router;
+        let call =
+            router.call_leaders(&image, items, |partitions| DescribeSchedules { partitions });
         Box::pin(async { call.await.into_iter().map(|result| result.ok().flatten()).collect() })
     }
 }
@@ -95,7 +94,7 @@ impl Session {
 /// producer.
 impl Session {
     /// The caller's rights, for the targets that its records name. `None` if ACLs are not enforced.
-    pub(in crate::session) fn write_rights(&self) -> Option<Arc<dyn WriteRights>> {
+    pub(crate) fn write_rights(&self) -> Option<Arc<dyn WriteRights>> {
         let subject = self.subject().filter(|subject| !subject.identity.is_super_user);
         subject.map(|_| Arc::clone(&self.inner) as Arc<dyn WriteRights>)
     }
@@ -103,10 +102,7 @@ impl Session {
     /// Setting the mode or the target of an existing topic sends records that it already holds to
     /// topics for which nobody checked their producers. So it takes the right to configure the
     /// cluster.
-    pub(in crate::session) fn authorize_redirection(
-        &self,
-        change: &ResourceChange,
-    ) -> Result<(), Denied> {
+    pub(crate) fn authorize_redirection(&self, change: &ResourceChange) -> Result<(), Denied> {
         let redirects = |name: &str| name == DELIVERY_MODE || name == DELIVERY_TARGET;
         let is_redirection = match &change.change {
             KeyChange::Replace(values) => values.iter().any(|(name, _)| redirects(name)),

@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pairs of a group and a topic whose empty partitions a session has checked.
 #[derive(Debug, Default)]
-pub(in crate::session) struct CheckedTopics {
+pub(crate) struct CheckedTopics {
     hasher: RandomState,
     /// By the hash of the pair, the monotonic time at which it is checked again.
     due: Mutex<HashMap<u64, Duration>>,

@@ -23,7 +23,7 @@ const NOTICE_MS_MAX: i64 = 600_000;
 
 /// Since when a session may have been waiting for topics.
 #[derive(Debug)]
-pub(in crate::session) struct Presence {
+pub(crate) struct Presence {
     broker: Arc<Broker>,
     host: IpAddr,
     opened: Timestamp,
@@ -31,7 +31,7 @@ pub(in crate::session) struct Presence {
 }
 
 impl Presence {
-    pub(in crate::session) fn new(broker: &Arc<Broker>, host: IpAddr) -> Self {
+    pub(crate) fn new(broker: &Arc<Broker>, host: IpAddr) -> Self {
         let opened = broker.env.clock.wall();
         Self { broker: Arc::clone(broker), host, opened, has_joined: AtomicBool::new(false) }
     }

@@ -1,6 +1,8 @@
 //! Requests about share groups (KIP-932): membership, and the administration of their offsets.
 
 use highwater_broker_operations::coordinators::SharePosition;
+use highwater_broker_queues::share::{self, RecordStates};
+use highwater_config::share::ShareOffsetReset;
 use highwater_coordinator::share::{
     ShareGroupCommand, ShareGroupError, TopicIdPartition, requests,
 };
@@ -72,7 +74,7 @@ impl Session {
     ) -> Result<Pending<R::Response>, ShareGroupRequestError> {
         let command = request.into();
         self.authorize_share_command(&command)?;
-        let reply = self.broker().coordinators.share_group_call(self.reach(), command);
+        let reply = self.send_to_share_group(command);
         Ok(Box::pin(async move { Ok(R::response(reply.await?)) }))
     }
 
@@ -243,7 +245,7 @@ impl DescribableShareGroup {
     /// True if a partition without a start offset begins with its first record.
     pub fn starts_at_earliest(&self) -> bool {
         let settings = self.session.broker().coordinators.share_settings(self.id.as_str());
-        settings.offset_reset == highwater_config::share::ShareOffsetReset::Earliest
+        settings.offset_reset == ShareOffsetReset::Earliest
     }
 
     /// The partitions that the group has state for, by topic name, without hidden topics.
@@ -283,13 +285,10 @@ impl DescribableShareGroup {
     pub async fn record_states(
         &self,
         topics: &[DescribablePartitions],
-    ) -> Vec<Option<highwater_broker_queues::share::RecordStates>> {
-        let ids = topics.iter().flat_map(DescribablePartitions::ids).map(|at| {
-            highwater_broker_queues::share::TopicIdPartition {
-                topic_id: at.topic,
-                partition: at.partition,
-            }
-        });
+    ) -> Vec<Option<RecordStates>> {
+        let ids = topics.iter().flat_map(DescribablePartitions::ids);
+        let ids =
+            ids.map(|at| share::TopicIdPartition { topic_id: at.topic, partition: at.partition });
         let ids: Vec<_> = ids.collect();
         self.session.broker().share_delivery.record_states(self.id.as_str(), &ids).await
     }
@@ -320,11 +319,11 @@ impl DescribableShareGroup {
         let mut ends = ends.finish().await.into_iter();
         let offsets = states.iter().zip(positions).map(|(state, position)| {
             let end = position.and_then(|_| ends.next()).transpose()?;
+            let leader_epoch =
+                state.as_ref().map_or(LeaderEpoch::new(0), |state| state.leader_epoch);
             Ok(ShareOffset {
                 start_offset: position.map(|position| position.start_offset),
-                leader_epoch: state
-                    .as_ref()
-                    .map_or(LeaderEpoch::new(0), |state| state.leader_epoch),
+                leader_epoch,
                 lag: position.zip(end).and_then(|(position, end)| position.lag(end.offset)),
             })
         });

@@ -77,7 +77,7 @@ impl Session {
         let coordinators = Arc::clone(&self.broker().coordinators);
         let reach = self.reach();
         let epoch = call.request.topology.as_ref().map(|topology| topology.epoch);
-        let Some(epoch) = epoch.filter(|_| self.subject().is_some()) else {
+        let (Some(epoch), Some(_)) = (epoch, self.subject()) else {
             let reply = coordinators.streams_group_call(reach, requests::Heartbeat(Box::new(call)));
             return Box::pin(async move { Ok(reply.await?) });
         };
@@ -194,17 +194,14 @@ fn first_batch(topics: &[InternalTopic]) -> Vec<TopicSpec> {
 
 fn spec(topic: &InternalTopic) -> TopicSpec {
     let defaults = TopicSpec::with_defaults(&topic.name);
+    let configs = topic.configs.iter();
     TopicSpec {
         partitions: topic.partitions,
         replication_factor: match topic.replication_factor {
             0 => defaults.replication_factor,
             requested => requested,
         },
-        configs: topic
-            .configs
-            .iter()
-            .map(|config| (config.key.clone(), Some(config.value.clone())))
-            .collect(),
+        configs: configs.map(|config| (config.key.clone(), Some(config.value.clone()))).collect(),
         ..defaults
     }
 }

@@ -37,14 +37,16 @@ enum Source {
     Leader(Option<LogSummary>),
 }
 
+type Summaries = HashMap<(TopicId, PartitionIndex), LogSummary>;
+
 /// The result of [`Session::logs_for_describe`].
 #[derive(Debug)]
 pub struct DescribableLogs {
-    pub(in crate::session) session: Session,
+    session: Session,
     /// `None` on a single node, where each log is examined on demand.
-    pub(in crate::session) summaries: Option<HashMap<(TopicId, PartitionIndex), LogSummary>>,
+    summaries: Option<Summaries>,
     /// The partitions that hide lag from a group without an offset there.
-    pub(in crate::session) unread: Mutex<HashMap<TopicId, Vec<(PartitionIndex, ConsumerPosition)>>>,
+    unread: Mutex<HashMap<TopicId, Vec<(PartitionIndex, ConsumerPosition)>>>,
 }
 
 /// Whether the caller needs [`DescribableLogs::size_bytes`].
@@ -77,6 +79,10 @@ impl Session {
 }
 
 impl DescribableLogs {
+    pub(crate) fn new(session: Session, summaries: Option<Summaries>) -> Self {
+        Self { session, summaries, unread: Mutex::default() }
+    }
+
     /// Where a consumer group is in the partitions of `topic` in which it has committed, and in one
     /// other that hides lag, if there is any. Only the first call for a topic visits all its logs.
     pub fn positions(
@@ -85,9 +91,10 @@ impl DescribableLogs {
         committed: &BTreeMap<PartitionIndex, Offset>,
     ) -> Vec<ConsumerPosition> {
         let existing = committed.iter().filter(|(index, _)| topic.partition(**index).is_some());
-        let mut positions = Vec::from_iter(
-            existing.map(|(index, offset)| self.position(topic, *index, Some(*offset))),
-        );
+        let mut positions = Vec::from_iter(existing.map(|(index, offset)| ConsumerPosition {
+            committed: Some(*offset),
+            log: self.get(topic, *index).offsets(),
+        }));
         if positions.len() < topic.partitions.len() {
             let mut unread = self.unread.lock();
             let unread = unread.entry(topic.id).or_insert_with(|| self.find_unread(topic));
@@ -99,17 +106,9 @@ impl DescribableLogs {
 
     fn find_unread(&self, topic: &Topic) -> Vec<(PartitionIndex, ConsumerPosition)> {
         let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
-        let positions = indexes.map(|index| (index, self.position(topic, index, None)));
+        let logs = indexes.map(|index| (index, self.get(topic, index).offsets()));
+        let positions = logs.map(|(index, log)| (index, ConsumerPosition { committed: None, log }));
         positions.filter(|(_, position)| position.hides_lag()).collect()
-    }
-
-    fn position(
-        &self,
-        topic: &Topic,
-        index: PartitionIndex,
-        committed: Option<Offset>,
-    ) -> ConsumerPosition {
-        ConsumerPosition { committed, log: self.get(topic, index).offsets() }
     }
 
     /// The total size of a log's segments. As in DescribeLogDirs, it needs `Describe` on the
@@ -128,7 +127,7 @@ impl DescribableLogs {
 }
 
 impl DescribableLog {
-    pub(in crate::session) fn local(lookup: Lookup) -> Self {
+    pub(crate) fn local(lookup: Lookup) -> Self {
         Self(Source::Local(lookup))
     }
 
@@ -156,7 +155,7 @@ impl DescribableLog {
     }
 
     /// The total size of the segments. Blocks on the file system.
-    pub(in crate::session) fn size_bytes(&self) -> Option<u64> {
+    pub(crate) fn size_bytes(&self) -> Option<u64> {
         match &self.0 {
             Source::Local(Lookup::Open(open)) => Some(open.offsets().view.size_bytes()),
             Source::Local(Lookup::Closed(closed)) => closed.size_bytes(),

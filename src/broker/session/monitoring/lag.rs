@@ -1,6 +1,6 @@
 //! Completes the lag metrics with the partitions in which a group has no position yet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use highwater_config::share::ShareOffsetReset;
 use highwater_metadata::{Image, Topic};
@@ -31,11 +31,9 @@ impl Session {
         }
         for group in &scrape.shown.groups {
             for (topic, entries) in partly_committed(&image, group) {
-                let committed: BTreeMap<_, _> = entries
-                    .iter()
-                    .map(|entry| (entry.partition.partition, entry.committed))
-                    .collect();
-                let positions = logs.positions(topic, &committed);
+                let committed =
+                    entries.iter().map(|entry| (entry.partition.partition, entry.committed));
+                let positions = logs.positions(topic, &committed.collect());
                 if positions.iter().any(|position| position.hides_lag()) {
                     scrape.partial_lags.insert((group.group.to_string(), topic.name.clone()));
                 }
@@ -71,13 +69,7 @@ fn topics_to_look_up<'a>(image: &'a Image, scrape: &GroupScrape) -> Vec<&'a Topi
     for group in &scrape.shown.groups {
         names.extend(partly_committed(image, group).into_iter().map(|(topic, _)| &topic.name));
     }
-    let mut topics: Vec<&Topic> = Vec::new();
-    for name in names {
-        if let Some(topic) = image.topic(name.as_str()) {
-            topics.push(topic);
-        }
-    }
-    topics
+    names.into_iter().filter_map(|name| image.topic(name.as_str())).map(AsRef::as_ref).collect()
 }
 
 /// The partitions of a share group's topics for which it has no state yet. It will start with their

@@ -112,15 +112,14 @@ impl Session {
         let broker = self.broker();
         let listeners = broker.settings.listeners.iter();
         let addresses = listeners.map(|l| format!("{}:{}", l.advertised_host, l.advertised_port));
+        let late = broker.coordinators.partitions_with_late_transactions();
         BrokerStats {
             advertised_addresses: addresses.collect(),
             live_brokers: self.topology(&self.monitored_metadata()).nodes().len(),
             is_controller: broker.partitions.is_controller(),
             offline_log_dirs: broker.partitions.placement().offline_count(),
             offline_partitions: self.offline_partitions(),
-            partitions_with_late_transactions: broker
-                .coordinators
-                .partitions_with_late_transactions(),
+            partitions_with_late_transactions: late,
             producers_evicted: broker.partitions.producer_memory().evicted.get(),
             producer_batches_rejected: broker.partitions.producer_memory().refused.get(),
             transactional_ids_evicted: broker.coordinator_memory.evictions(),
@@ -155,11 +154,10 @@ impl Session {
 
     /// The space on the volume of each online log directory. Blocks on the file system.
     pub fn log_dir_space(&self) -> Vec<(PathBuf, SpaceReport)> {
-        let broker = self.broker();
-        let online =
-            broker.partitions.directories().iter().filter(|directory| !directory.is_offline());
+        let directories = self.broker().partitions.directories();
+        let online = directories.iter().filter(|directory| !directory.is_offline());
         online
-            .filter_map(|directory| Some((directory.path().to_owned(), directory.check_space()?)))
+            .filter_map(|online| Some((online.path().to_owned(), online.check_space()?)))
             .collect()
     }
 
@@ -178,12 +176,8 @@ impl Session {
 
     /// The totals of the write-ahead journal of each log directory.
     pub fn journal_stats(&self) -> Vec<JournalStats> {
-        self.broker()
-            .partitions
-            .directories()
-            .iter()
-            .map(|directory| directory.journal().stats())
-            .collect()
+        let directories = self.broker().partitions.directories();
+        directories.iter().map(|directory| directory.journal().stats()).collect()
     }
 
     pub fn tiering_stats(&self) -> TieringStats {

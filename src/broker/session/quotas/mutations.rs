@@ -10,7 +10,7 @@ use crate::topics::{CreatePartitions, CreateTopics, Mode, TopicToDelete};
 
 impl Session {
     /// Removes the topics that exceed the quota from `request`, and returns their names.
-    pub(in crate::session) fn throttle_creations(
+    pub(crate) fn throttle_creations(
         &self,
         request: &mut CreateTopics,
         over_quota: OverQuota,
@@ -19,20 +19,17 @@ impl Session {
             return Vec::new();
         }
         let dry_run = CreateTopics { mode: Mode::ValidateOnly, topics: request.topics.clone() };
-        let valid =
-            self.broker().admin().create_topics(dry_run).into_iter().filter_map(|outcome| {
-                Some((outcome.name, usize::try_from(outcome.result.ok()?.partitions).ok()?))
-            });
-        let rejected = self.rejected(valid, over_quota);
-        request
-            .topics
-            .extract_if(.., |topic| rejected.contains(&topic.name))
-            .map(|topic| topic.name)
-            .collect()
+        let valid = self.broker().admin().create_topics(dry_run).into_iter();
+        let created = valid.filter_map(|outcome| {
+            Some((outcome.name, usize::try_from(outcome.result.ok()?.partitions).ok()?))
+        });
+        let rejected = self.rejected(created, over_quota);
+        let throttled = request.topics.extract_if(.., |topic| rejected.contains(&topic.name));
+        throttled.map(|topic| topic.name).collect()
     }
 
     /// Like [`Self::throttle_creations`].
-    pub(in crate::session) fn throttle_growth(
+    pub(crate) fn throttle_growth(
         &self,
         request: &mut CreatePartitions,
         over_quota: OverQuota,
@@ -42,30 +39,21 @@ impl Session {
         }
         let dry_run = CreatePartitions { mode: Mode::ValidateOnly, topics: request.topics.clone() };
         let outcomes = self.broker().admin().create_partitions(dry_run);
-        let valid: HashSet<_> = outcomes
-            .iter()
-            .filter(|outcome| outcome.result.is_ok())
-            .map(|outcome| &outcome.name)
-            .collect();
+        let valid = outcomes.iter().filter(|outcome| outcome.result.is_ok());
+        let valid: HashSet<_> = valid.map(|outcome| &outcome.name).collect();
         let metadata = self.metadata();
-        let added =
-            request.topics.iter().filter(|topic| valid.contains(&topic.name)).filter_map(|topic| {
-                let current = metadata.topic(TopicRef::Name(&topic.name))?.partitions.len();
-                Some((
-                    topic.name.clone(),
-                    usize::try_from(topic.count).ok()?.saturating_sub(current),
-                ))
-            });
+        let grown = request.topics.iter().filter(|topic| valid.contains(&topic.name));
+        let added = grown.filter_map(|topic| {
+            let current = metadata.topic(TopicRef::Name(&topic.name))?.partitions.len();
+            Some((topic.name.clone(), usize::try_from(topic.count).ok()?.saturating_sub(current)))
+        });
         let rejected = self.rejected(added, over_quota);
-        request
-            .topics
-            .extract_if(.., |topic| rejected.contains(&topic.name))
-            .map(|topic| topic.name)
-            .collect()
+        let throttled = request.topics.extract_if(.., |topic| rejected.contains(&topic.name));
+        throttled.map(|topic| topic.name).collect()
     }
 
     /// Removes the topics that exceed the quota from `topics`, and returns them with name and id.
-    pub(in crate::session) fn throttle_deletions(
+    pub(crate) fn throttle_deletions(
         &self,
         topics: &mut Vec<TopicToDelete>,
         over_quota: OverQuota,
@@ -95,15 +83,13 @@ impl Session {
     }
 
     /// Charges the topics among `names` that exist now.
-    pub(in crate::session) fn charge_auto_creations(&self, names: &[&str]) {
+    pub(crate) fn charge_auto_creations(&self, names: &[&str]) {
         if self.has_mutation_quota() {
             let metadata = self.metadata();
             let names = names.iter().collect::<HashSet<_>>();
             let created = names.into_iter().filter_map(|name| metadata.topic(TopicRef::Name(name)));
-            self.admit_mutation(
-                created.map(|topic| topic.partitions.len()).sum(),
-                OverQuota::Throttle,
-            );
+            let partitions = created.map(|topic| topic.partitions.len()).sum();
+            self.admit_mutation(partitions, OverQuota::Throttle);
         }
     }
 

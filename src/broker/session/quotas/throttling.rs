@@ -21,7 +21,7 @@ use crate::{BoxFuture, Fetch, SessionFetched, Step};
 
 /// The usage of one request.
 #[derive(Debug)]
-pub(in crate::session) struct Meter {
+pub(crate) struct Meter {
     client: Client,
     request_bytes: usize,
     /// `None` if the client has no request quota.
@@ -32,7 +32,7 @@ pub(in crate::session) struct Meter {
 
 /// The throttling state of a session.
 #[derive(Debug, Default)]
-pub(in crate::session) struct Throttling {
+pub(crate) struct Throttling {
     /// The principal's name, shared by the session's meters.
     user: OnceLock<Arc<str>>,
     /// Whether `pause` is set, so that checking it needs no lock.
@@ -81,12 +81,7 @@ impl Session {
         let is_timed = self.quotas().applies(QuotaKey::RequestTime, &client);
         let thread_time = is_timed.then(|| ThreadTime::new(Arc::clone(self.clock())));
         let meter = Meter { client, request_bytes, thread_time, throttle_time: Mutex::default() };
-        Some(Self {
-            inner: Arc::clone(&self.inner),
-            api_rights: self.api_rights,
-            credential_expires_at: self.credential_expires_at,
-            meter: Some(Arc::new(meter)),
-        })
+        Some(Self { meter: Some(Arc::new(meter)), ..self.clone() })
     }
 
     /// Runs a part of the request, and measures its thread time if that is limited.
@@ -146,7 +141,7 @@ impl Session {
     }
 
     /// Charges the whole request, whether or not its batches are accepted.
-    pub(in crate::session) fn charge_produce(&self) {
+    pub(crate) fn charge_produce(&self) {
         if let Some(meter) = &self.meter {
             self.charge(QuotaKey::Produce, meter.request_bytes as f64);
         }
@@ -164,16 +159,12 @@ impl Session {
 
     /// Fetches, or returns nothing and throttles the caller if it is in debt. The fetch that causes
     /// a debt is not throttled: Kafka's responses have either records or a throttle time.
-    pub(in crate::session) fn fetch_within_quota(
+    pub(crate) fn fetch_within_quota(
         &self,
         partitions: SessionFetch,
         limits: Fetch,
     ) -> Step<Result<SessionFetched, SessionError>> {
-        let Some(meter) = self
-            .meter
-            .as_ref()
-            .filter(|meter| self.quotas().applies(QuotaKey::Fetch, &meter.client))
-        else {
+        let Some(meter) = self.meter_for(QuotaKey::Fetch) else {
             return self.fetch_from_leaders(partitions, limits);
         };
         if !self.admit_fetch(meter) {
@@ -203,18 +194,17 @@ impl Session {
     }
 
     /// Whether changes to topics must pass [`Self::admit_mutation`].
-    pub(in crate::session) fn has_mutation_quota(&self) -> bool {
-        self.meter
-            .as_ref()
-            .is_some_and(|meter| self.quotas().applies(QuotaKey::Mutations, &meter.client))
+    pub(crate) fn has_mutation_quota(&self) -> bool {
+        self.meter_for(QuotaKey::Mutations).is_some()
+    }
+
+    /// `None` unless the request has a quota of this kind.
+    fn meter_for(&self, key: QuotaKey) -> Option<&Meter> {
+        self.meter.as_deref().filter(|meter| self.quotas().applies(key, &meter.client))
     }
 
     /// Charges the creation or deletion of partitions. Returns false if it must not happen.
-    pub(in crate::session) fn admit_mutation(
-        &self,
-        partitions: usize,
-        over_quota: OverQuota,
-    ) -> bool {
+    pub(crate) fn admit_mutation(&self, partitions: usize, over_quota: OverQuota) -> bool {
         const KEY: QuotaKey = QuotaKey::Mutations;
         let Some(meter) = &self.meter else { return true };
         if over_quota == OverQuota::Throttle {
@@ -247,7 +237,7 @@ impl Session {
         }
     }
 
-    pub(in crate::session) fn quotas(&self) -> &Quotas {
+    pub(crate) fn quotas(&self) -> &Quotas {
         &self.broker().quotas
     }
 }

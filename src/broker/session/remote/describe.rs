@@ -10,7 +10,7 @@ use highwater_security::acl::{self, Resource};
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
-use super::route::{Located, NoArguments, Operation, Unserved, partition_of, route};
+use super::route::{Located, NoArguments, Operation, Parts, Served, Unserved, partition_of, route};
 use crate::session::monitoring::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::session::{LeaderError, Session, TopicRef};
 use crate::{BoxFuture, Broker, DescribeProducersError, off_thread};
@@ -41,14 +41,10 @@ impl Session {
         sizes: Sizes,
     ) -> BoxFuture<DescribableLogs> {
         let session = self.clone();
-        let mut names = Vec::new();
         if !self.routes_to_leaders() {
-            return Box::pin(ready(DescribableLogs {
-                session,
-                summaries: None,
-                unread: Default::default(),
-            }));
+            return Box::pin(ready(DescribableLogs::new(session, None)));
         }
+        let mut names = Vec::new();
         for topic in topics {
             let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
             names.extend(indexes.map(|index| (topic.id, index)));
@@ -58,15 +54,9 @@ impl Session {
         let parts = parts.collect();
         Box::pin(async move {
             let outcomes = route(session.broker(), operation, parts).await;
-            let known = names
-                .into_iter()
-                .zip(outcomes)
-                .filter_map(|(at, outcome)| Some((at, outcome.ok()?)));
-            DescribableLogs {
-                session,
-                summaries: Some(known.collect()),
-                unread: Default::default(),
-            }
+            let outcomes = names.into_iter().zip(outcomes);
+            let known = outcomes.filter_map(|(at, outcome)| Some((at, outcome.ok()?)));
+            DescribableLogs::new(session, Some(known.collect()))
         })
     }
 
@@ -103,24 +93,19 @@ impl Operation for DescribeLogs {
     /// A listing is more useful with gaps than late.
     const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, NoArguments)>,
-    ) -> Vec<Option<LogSummary>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let summarize = move |(located, _): (Located, NoArguments)| {
             let log = DescribableLog::local(located.lookup.clone());
             let (start, end) = log.offsets().unwrap_or((Offset::NONE, Offset::NONE));
-            let size = self.with_sizes.then(|| log.size_bytes()).flatten();
+            let size = if self.with_sizes { log.size_bytes() } else { None };
             // The local segments are only a cache.
             let remote_bytes =
                 located.partition().map_or(0, |partition| partition.offsets().view.remote_bytes());
+            let size = size.and_then(|size| i64::try_from(size + remote_bytes).ok());
             (!located.has_moved(&broker)).then(|| LogSummary {
                 log_start_offset: start,
                 high_watermark: end,
-                size_bytes: size
-                    .and_then(|size| i64::try_from(size + remote_bytes).ok())
-                    .unwrap_or(-1),
+                size_bytes: size.unwrap_or(-1),
                 ..LogSummary::default()
             })
         };
@@ -134,11 +119,7 @@ impl Operation for FindSequence {
     type Part = NoArguments;
     type Outcome = LastSequence;
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, NoArguments)>,
-    ) -> Vec<Option<LastSequence>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let find = move |(located, _): (Located, NoArguments)| {
             let described = broker.coordinators.describe_producers(located.lookup.clone());
             let producers = located.unless_moved(&broker, described)?;

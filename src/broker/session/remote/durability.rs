@@ -12,7 +12,7 @@ use highwater_log::Appended;
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset};
 
-use super::route::{Located, Operation, Unserved, from_ms, open_logs, route, to_ms};
+use super::route::{Operation, Parts, Served, Unserved, from_ms, open_logs, route, to_ms};
 use crate::{Broker, Partition, ProduceError, Produced, UnknownOutcome};
 
 /// A batch that a leader has appended.
@@ -45,10 +45,8 @@ pub(super) async fn wait(
     timeout: Duration,
 ) -> Produced {
     let parts = written.iter().flatten().map(|batch| {
-        (
-            batch.target,
-            BatchEnd { leader_epoch: batch.leader_epoch, end_offset: batch.appended.end_offset },
-        )
+        let end_offset = batch.appended.end_offset;
+        (batch.target, BatchEnd { leader_epoch: batch.leader_epoch, end_offset })
     });
     let operation = AwaitDurable { timeout_ms: to_ms(timeout) };
     let parts = parts.collect();
@@ -76,11 +74,7 @@ impl Operation for AwaitDurable {
         from_ms(self.timeout_ms)
     }
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, BatchEnd)>,
-    ) -> Vec<Option<Durability>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let parts = open_logs(parts).await;
         let waiter = SyncWaiter::new();
         let mut in_log = Vec::with_capacity(parts.len());

@@ -18,7 +18,7 @@ use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::codes::Coded;
-use super::route::{Located, Operation, Routed, Unserved, from_ms, route, to_ms};
+use super::route::{Located, Operation, Parts, Routed, Served, Unserved, from_ms, route, to_ms};
 use crate::fetch_sessions::{NO_SESSION, SessionError, SessionFetch};
 use crate::session::Session;
 use crate::{
@@ -58,7 +58,7 @@ wire_structs! {
 
 impl Session {
     /// A routed fetch is that of a consumer without a fetch session and without leader epochs.
-    pub(in crate::session) fn fetch_from_leaders(
+    pub(crate) fn fetch_from_leaders(
         &self,
         fetch: SessionFetch,
         limits: Fetch,
@@ -74,10 +74,8 @@ impl Session {
                 Some(topic) if is_allowed => PartitionRef::new(topic.id, at.partition),
                 _ => PartitionRef::default(),
             };
-            parts.push((
-                target,
-                ReadPosition { offset: params.offset, bytes_max: params.bytes_max },
-            ));
+            let position = ReadPosition { offset: params.offset, bytes_max: params.bytes_max };
+            parts.push((target, position));
         }
         let broker = Arc::clone(self.broker());
         let requested = fetch.partitions;
@@ -100,7 +98,8 @@ async fn poll_leaders(
         by_leader(&broker.metadata.image(), parts.iter().map(|(target, _)| *target).zip(0_usize..))
     };
     // The leaders share the limit, or most of what they read would be dropped.
-    let bytes_max = to_i32(limits.bytes_max.div_ceil(leaders().len().max(1)));
+    let bytes_max = limits.bytes_max.div_ceil(leaders().len().max(1));
+    let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX);
     let is_read_committed = limits.isolation == Isolation::ReadCommitted;
     let read = |wait| ReadRecords { wait_ms: to_ms(wait), bytes_max, is_read_committed };
     let mut outcomes = route(broker, read(Duration::ZERO), parts.clone()).await;
@@ -159,11 +158,7 @@ impl Operation for ReadRecords {
         from_ms(self.wait_ms)
     }
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, ReadPosition)>,
-    ) -> Vec<Option<ReadOutcome>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let partition = |(located, at): &(Located, ReadPosition)| FetchPartition {
             partition: located.lookup.clone(),
             offset: at.offset,
@@ -199,10 +194,8 @@ async fn load_all(
     fetched: FetchedPartitions,
 ) -> Vec<Result<ReadOutcome, FetchError>> {
     let bytes: usize = fetched.iter().flatten().map(|partition| partition.records.len).sum();
-    let is_in_memory = fetched
-        .iter()
-        .flatten()
-        .all(|partition| matches!(partition.records.parts[..], [] | [Part::Shared(_)]));
+    let mut parts = fetched.iter().flatten().map(|partition| &partition.records.parts[..]);
+    let is_in_memory = parts.all(|parts| matches!(parts, [] | [Part::Shared(_)]));
     let count = fetched.len();
     let load = move || fetched.into_iter().map(|result| ReadOutcome::load(result?)).collect();
     if is_in_memory {
@@ -251,10 +244,6 @@ impl ReadOutcome {
             records: charged_records(self.records, pool),
         })
     }
-}
-
-fn to_i32(bytes: usize) -> i32 {
-    i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
 impl From<Unserved> for FetchError {

@@ -29,7 +29,8 @@ use highwater_broker_peers::router::Reach;
 pub use self::configs::RemoteConfigError;
 use self::route::LeaderRequest;
 use super::Session;
-use crate::Broker;
+use super::propagation::{AwaitMetadata, MetadataApplied};
+use crate::{Broker, Step};
 
 pub(crate) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
     routes.add(broker, LeaderRequest::<produce::Append>::handle);
@@ -42,7 +43,7 @@ pub(crate) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
     routes.add(broker, LeaderRequest::<describe::FindSequence>::handle);
     routes.add(broker, configs::describe);
     routes.add(broker, configs::alter);
-    routes.add(broker, super::propagation::serve);
+    routes.add(broker, |_, _, AwaitMetadata {}| Step::Now(MetadataApplied {}));
     super::activity::add_routes(routes, broker);
 }
 

@@ -9,7 +9,9 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::codes::Coded;
 use super::fetch::isolation;
-use super::route::{Located, Operation, Unserved, from_ms, partition_of, route, to_ms};
+use super::route::{
+    Located, Operation, Parts, Served, Unserved, from_ms, partition_of, route, to_ms,
+};
 use crate::session::{LeaderError, Session};
 use crate::{
     Broker, DeleteRecords, DeleteRecordsError, FetchError, ListOffsetsPartition, ListedOffset,
@@ -46,27 +48,22 @@ wire_structs! {
 
 impl Session {
     /// The caller's leader epochs are ignored.
-    pub(in crate::session) fn list_offsets_on_leaders(
+    pub(crate) fn list_offsets_on_leaders(
         &self,
         lookups: &[ListOffsetsPartition],
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
         let operation = FindOffsets { is_read_committed: isolation == Isolation::ReadCommitted };
-        let parts = lookups
-            .iter()
-            .map(|lookup| (partition_of(&lookup.partition), lookup.query.into()))
-            .collect();
+        let parts =
+            lookups.iter().map(|at| (partition_of(&at.partition), at.query.into())).collect();
         let broker = Arc::clone(self.broker());
         Step::later(async move {
-            route(&broker, operation, parts)
-                .await
-                .into_iter()
-                .map(|result| result?.into_listed())
-                .collect()
+            let outcomes = route(&broker, operation, parts).await;
+            outcomes.into_iter().map(|outcome| outcome?.into_listed()).collect()
         })
     }
 
-    pub(in crate::session) fn delete_records_on_leaders(
+    pub(crate) fn delete_records_on_leaders(
         &self,
         deletions: &[DeleteRecords],
         timeout: Duration,
@@ -98,26 +95,17 @@ impl Operation for FindOffsets {
     type Part = OffsetSearch;
     type Outcome = FoundOffset;
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, OffsetSearch)>,
-    ) -> Vec<Option<FoundOffset>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let lookup = |(located, search): &(Located, OffsetSearch)| ListOffsetsPartition {
             partition: located.lookup.clone(),
             current_leader_epoch: LeaderEpoch::NONE,
             query: search.query(),
         };
         let lookups = parts.iter().map(lookup).collect();
-        let listed = broker
-            .data_plane
-            .list_offsets(lookups, isolation(self.is_read_committed))
-            .finish()
-            .await;
-        let results = listed.into_iter().zip(&parts);
-        results
-            .map(|(result, (at, _))| at.unless_moved(&broker, result).map(FoundOffset::of))
-            .collect()
+        let listed = broker.data_plane.list_offsets(lookups, isolation(self.is_read_committed));
+        let results = listed.finish().await.into_iter().zip(&parts);
+        let results = results.map(|(result, (at, _))| at.unless_moved(&broker, result));
+        results.map(|result| result.map(FoundOffset::of)).collect()
     }
 }
 
@@ -183,11 +171,7 @@ impl Operation for DeleteBefore {
         from_ms(self.timeout_ms)
     }
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, Offset)>,
-    ) -> Vec<Option<LogStart>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let deletion = |(located, before): &(Located, Offset)| DeleteRecords {
             partition: located.lookup.clone(),
             before: *before,

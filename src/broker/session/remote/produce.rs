@@ -18,7 +18,7 @@ use highwater_types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
 use super::codes::{decode_produce_error, encode_produce_error};
 use super::durability::{self, Written};
-use super::route::{Located, Operation, Unserved, open_logs, partition_of, route};
+use super::route::{Located, Operation, Parts, Served, Unserved, open_logs, partition_of, route};
 use crate::session::{Caller, ListenerId, Session};
 use crate::{
     Acks, Broker, Lookup, PartitionAppendError, Produce, ProduceBatch, ProduceError,
@@ -54,14 +54,13 @@ wire_structs! {
 
 impl Session {
     /// The caller's rights on the topics have been checked.
-    pub(in crate::session) fn produce_on_leaders(&self, request: Produce) -> Step<Produced> {
+    pub(crate) fn produce_on_leaders(&self, request: Produce) -> Step<Produced> {
         let Produce { acks, timeout, zstd_allowed, transaction, batches } = request;
+        let version = transaction.as_ref().map(|transaction| transaction.version);
         let append = Append {
             producer: self.subject().map(|_| Producer::of(self.caller())),
             zstd_allowed,
-            is_transaction_v2: transaction
-                .iter()
-                .any(|transaction| transaction.version == TransactionVersion::V2),
+            is_transaction_v2: version == Some(TransactionVersion::V2),
             transactional_id: transaction.map(|transaction| transaction.id.as_str().to_owned()),
         };
         let targets: Vec<_> = batches.iter().map(|batch| partition_of(&batch.partition)).collect();
@@ -91,11 +90,7 @@ impl Operation for Append {
         validate_framing(records, true).is_ok_and(|header| header.has_producer_id())
     }
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, Bytes)>,
-    ) -> Vec<Option<AppendOutcome>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let (mut located, records): (Vec<_>, Vec<_>) = open_logs(parts).await.into_iter().unzip();
         // An outcome has the leader epoch from the located log, so no other may take the batch.
         for located in located.iter_mut().filter(|located| located.lookup.lacks_leader()) {

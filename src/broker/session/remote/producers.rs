@@ -11,11 +11,11 @@ use std::time::Duration;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_log::ActiveProducer;
 use highwater_security::acl;
-use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
+use highwater_types::wire::{NoneAs, StructReader, StructWriter, Wire, WireError, wire_structs};
 use highwater_types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use tokio::runtime::Handle;
 
-use super::route::{Located, NoArguments, Operation, route};
+use super::route::{Located, NoArguments, Operation, Parts, Served, route};
 use crate::session::{Session, TopicRef};
 use crate::{Broker, off_thread};
 
@@ -34,7 +34,7 @@ wire_structs! {
         last_sequence: i32,
         last_timestamp: Timestamp,
         coordinator_epoch: i32,
-        transaction_start: Offset,
+        transaction_start: Option<Offset> as NoneAs<-1>,
     }
 }
 
@@ -74,17 +74,12 @@ impl Operation for ListProducers {
     /// The caller holds an admin permit meanwhile.
     const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-    async fn serve(
-        self,
-        broker: Arc<Broker>,
-        parts: Vec<(Located, NoArguments)>,
-    ) -> Vec<Option<Producers>> {
+    async fn serve(self, broker: Arc<Broker>, parts: Parts<Self>) -> Served<Self> {
         let list = move |(located, _): (Located, NoArguments)| {
             let described = broker.coordinators.describe_producers(located.lookup.clone());
             let active = located.unless_moved(&broker, described)?.ok();
-            Some(Producers {
-                producers: active.map(|producers| producers.iter().map(Producer::new).collect()),
-            })
+            let producers = active.map(|producers| producers.iter().map(Producer::new).collect());
+            Some(Producers { producers })
         };
         off_thread(move || parts.into_iter().map(list).collect()).await
     }
@@ -106,7 +101,7 @@ impl Producer {
             last_sequence: active.last_sequence,
             last_timestamp: active.last_timestamp,
             coordinator_epoch: active.coordinator_epoch,
-            transaction_start: active.transaction_start.unwrap_or(Offset::NONE),
+            transaction_start: active.transaction_start,
         }
     }
 
@@ -117,8 +112,7 @@ impl Producer {
             last_sequence: self.last_sequence,
             last_timestamp: self.last_timestamp,
             coordinator_epoch: self.coordinator_epoch,
-            transaction_start: Some(self.transaction_start)
-                .filter(|offset| *offset != Offset::NONE),
+            transaction_start: self.transaction_start,
         }
     }
 }

@@ -55,8 +55,8 @@ pub(crate) trait Operation: Wire + Clone + Send + Sync + 'static {
     fn serve(
         self,
         broker: Arc<Broker>,
-        parts: Vec<(Located, Self::Part)>,
-    ) -> impl Future<Output = Vec<Option<Self::Outcome>>> + Send;
+        parts: Parts<Self>,
+    ) -> impl Future<Output = Served<Self>> + Send;
 }
 
 /// The part of an operation that needs nothing but the partition.
@@ -79,6 +79,8 @@ pub(super) enum Unserved {
     NoResponse(BrokerId),
 }
 
+pub(crate) type Parts<O> = Vec<(Located, <O as Operation>::Part)>;
+pub(crate) type Served<O> = Vec<Option<<O as Operation>::Outcome>>;
 pub(super) type Routed<O> = Vec<Result<<O as Operation>::Outcome, Unserved>>;
 
 /// The request to one leader.
@@ -119,16 +121,14 @@ pub(super) async fn route<O: Operation>(
             Err(Unserved::NoResponse(_)) => O::is_repeatable(&parts[*index].1),
             Ok(_) | Err(Unserved::UnknownPartition) => false,
         });
-        if pending.is_empty() || clock.monotonic() >= deadline || !may_get_leaders(broker) {
+        // A planned stop moves this broker's partitions before shutdown is requested.
+        let may_get_leaders =
+            broker.partitions.deployment.leaders_can_move() && !broker.shutdown.is_requested();
+        if pending.is_empty() || clock.monotonic() >= deadline || !may_get_leaders {
             return results;
         }
         backoff.wait(&**clock).await;
     }
-}
-
-/// Also true during a planned stop, which moves this broker's partitions while it still serves.
-fn may_get_leaders(broker: &Broker) -> bool {
-    broker.partitions.deployment.leaders_can_move() && !broker.shutdown.is_requested()
 }
 
 async fn call_in_chunks<O: Operation>(
@@ -143,9 +143,8 @@ async fn call_in_chunks<O: Operation>(
         let request =
             LeaderRequest { operation: operation.clone(), parts: parts.drain(..count).collect() };
         match call(broker, leader, request).await {
-            Ok(outcomes) => {
-                results
-                    .extend(outcomes.into_iter().map(|outcome| outcome.ok_or(Unserved::NoLeader)));
+            Ok(served) => {
+                results.extend(served.into_iter().map(|part| part.ok_or(Unserved::NoLeader)))
             }
             Err(unserved) => results.extend((0..count).map(|_| Err(unserved))),
         }
@@ -166,7 +165,7 @@ async fn call<O: Operation>(
     broker: &Arc<Broker>,
     leader: Option<BrokerId>,
     request: LeaderRequest<O>,
-) -> Result<Vec<Option<O::Outcome>>, Unserved> {
+) -> Result<Served<O>, Unserved> {
     let leader = leader.ok_or(Unserved::UnknownPartition)?;
     let count = request.parts.len();
     match broker.router.call(leader, request).await {
@@ -186,7 +185,7 @@ async fn call<O: Operation>(
 impl<O: Operation> PeerRequest for LeaderRequest<O> {
     const KEY: i16 = O::KEY;
 
-    type Response = Vec<Option<O::Outcome>>;
+    type Response = Served<O>;
 
     fn timeout(&self) -> Duration {
         self.operation.wait() + RESPONSE_TIMEOUT
@@ -194,20 +193,15 @@ impl<O: Operation> PeerRequest for LeaderRequest<O> {
 }
 
 impl<O: Operation> LeaderRequest<O> {
-    pub(super) fn handle(
-        broker: &Arc<Broker>,
-        _: BrokerId,
-        request: Self,
-    ) -> Step<Vec<Option<O::Outcome>>> {
-        Step::later(request.serve(Arc::clone(broker)))
-    }
-
-    async fn serve(self, broker: Arc<Broker>) -> Vec<Option<O::Outcome>> {
-        let locate = |(target, part): (PartitionRef, _)| {
-            (Located { lookup: find(&broker, target), target }, part)
-        };
-        let parts = self.parts.into_iter().map(locate).collect();
-        self.operation.serve(broker, parts).await
+    pub(super) fn handle(broker: &Arc<Broker>, _: BrokerId, request: Self) -> Step<Served<O>> {
+        let broker = Arc::clone(broker);
+        Step::later(async move {
+            let parts = request.parts.into_iter();
+            let parts = parts
+                .map(|(target, part)| (Located { lookup: find(&broker, target), target }, part));
+            let parts = parts.collect();
+            request.operation.serve(broker, parts).await
+        })
     }
 }
 

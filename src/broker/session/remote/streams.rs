@@ -46,7 +46,7 @@ impl SessionFactory {
 impl Session {
     /// Returns `None` until `__consumer_offsets` exists, and while no broker is live.
     pub fn coordinator_of_group(&self, group: &str) -> Option<BrokerId> {
-        self.broker().group_coordinator(group)
+        self.group_coordinator(group)
     }
 
     /// The leader epoch in which this broker coordinates `group`, if it does. On a single node it

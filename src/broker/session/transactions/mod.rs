@@ -16,7 +16,6 @@ use highwater_coordinator::transactions::{
 };
 use highwater_coordinator::{Request, TransactionalId};
 use highwater_log::ActiveProducer;
-use highwater_metadata::MetadataError;
 use highwater_observe::error;
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::{
@@ -148,13 +147,14 @@ impl Session {
     /// Allocates a producer id, with epoch 0, for a producer without a transactional id.
     pub fn init_idempotent_producer(&self) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
         if let Err(denied) = self.authorize_producer(None) {
-            return Step::Now(Err(TransactionRequestError::Denied(denied)));
+            return Step::Now(Err(denied.into()));
         }
         self.broker().coordinators.next_producer_id().map(|id| {
-            Ok(ProducerIdAndEpoch {
-                id: id.map_err(no_producer_ids)?,
-                epoch: ProducerEpoch::new(0),
-            })
+            let id = id.map_err(|error| {
+    error!(%error, "failed to allocate a block of producer ids; the producer must retry");
+    TransactionError::NotAvailable
+})?;
+            Ok(ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(0) })
         })
     }
 
@@ -167,7 +167,7 @@ impl Session {
             return Step::Now(Err(error));
         }
         if let Err(denied) = self.authorize_producer(Some(init.id.as_str())) {
-            return Step::Now(Err(TransactionRequestError::Denied(denied)));
+            return Step::Now(Err(denied.into()));
         }
         let has_producer_id = self.broker().coordinators.has_producer_id();
         let id = init.id.clone();
@@ -207,7 +207,7 @@ impl Session {
     ) -> Step<TransactionRequestResult<()>> {
         let on_group = |()| self.authorize(Operation::Read, Resource::group(group));
         if let Err(denied) = self.authorize_producer(Some(id.as_str())).and_then(on_group) {
-            return Step::Now(Err(TransactionRequestError::Denied(denied)));
+            return Step::Now(Err(denied.into()));
         }
         if self.broker().coordinators.group_shard(group).is_some() {
             return self.add_offsets_partition(id, producer, group);
@@ -349,7 +349,7 @@ impl Session {
     ) -> BoxFuture<TransactionRequestResult<T>> {
         let command = request.into();
         if let Err(denied) = self.authorize_txn_command(id.as_str(), &command) {
-            return Box::pin(ready(Err(TransactionRequestError::Denied(denied))));
+            return Box::pin(ready(Err(denied.into())));
         }
         if id.as_str().is_empty() {
             return Box::pin(ready(Err(TransactionError::InvalidRequest.into())));
@@ -366,13 +366,14 @@ impl Session {
     }
 }
 
+impl From<Denied> for TransactionRequestError {
+    fn from(denied: Denied) -> Self {
+        Self::Denied(denied)
+    }
+}
+
 impl From<TransactionError> for TransactionRequestError {
     fn from(error: TransactionError) -> Self {
         Self::Rejected(error)
     }
-}
-
-fn no_producer_ids(error: MetadataError) -> TransactionRequestError {
-    error!(%error, "failed to allocate a block of producer ids; the producer must retry");
-    TransactionError::NotAvailable.into()
 }

@@ -58,17 +58,16 @@ impl Session {
         if options == TwoPhase::default() {
             return Ok(());
         }
-        self.authorize_producer(Some(id)).map_err(TransactionRequestError::Denied)?;
+        self.authorize_producer(Some(id))?;
         if options.is_enabled {
-            let verdict = self.authorize(Operation::TwoPhaseCommit, Resource::transactional_id(id));
-            verdict.map_err(TransactionRequestError::Denied)?;
+            self.authorize(Operation::TwoPhaseCommit, Resource::transactional_id(id))?;
         }
         // An empty id is rejected later, as an invalid request.
         if id.is_empty() || self.broker().settings.allows_two_phase_commit() {
             return Ok(());
         }
         Err(match options.is_enabled {
-            true => TransactionRequestError::Denied(Denied(ResourceType::TransactionalId)),
+            true => Denied(ResourceType::TransactionalId).into(),
             false => TransactionRequestError::KeepingUnsupported,
         })
     }
@@ -86,11 +85,7 @@ impl Session {
             coordinators.call_with::<TransactionShard>(self.reach(), id.as_str(), describe).await;
         let reply = reply.map_err(TransactionRequestError::Unavailable)?;
         let described = requests::Describe::response(reply).ok();
-        let ongoing =
-            described.filter(|transaction| transaction.state == TransactionState::Ongoing);
-        Ok(InitializedProducer {
-            producer,
-            ongoing: ongoing.map(|transaction| transaction.producer),
-        })
+        let ongoing = described.filter(|found| found.state == TransactionState::Ongoing);
+        Ok(InitializedProducer { producer, ongoing: ongoing.map(|found| found.producer) })
     }
 }

@@ -94,7 +94,7 @@ pub enum AcknowledgeError {
 
 impl Acquisitions {
     /// Applies all acknowledgements or none. Offsets below the start offset are ignored.
-    pub(in crate::share) fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         member: &str,
         acknowledgements: &[Acknowledgement],
@@ -120,12 +120,7 @@ impl Acquisitions {
         Ok(())
     }
 
-    pub(in crate::share) fn release_member(
-        &mut self,
-        member: &str,
-        policy: &Policy,
-        now: Duration,
-    ) {
+    pub(crate) fn release_member(&mut self, member: &str, policy: &Policy, now: Duration) {
         let held = self.ranges.deadlines().filter(|(.., status)| status.is_held_by(member));
         let held: Vec<_> = held.map(|(_, offsets, status)| (offsets, status.clone())).collect();
         for (offsets, status) in held {
@@ -134,7 +129,7 @@ impl Acquisitions {
     }
 
     /// Undoes the deliveries to the members that are gone.
-    pub(in crate::share) fn revoke(&mut self, is_gone: impl Fn(&str) -> bool) {
+    pub(crate) fn revoke(&mut self, is_gone: impl Fn(&str) -> bool) {
         let is_revoked =
             |state: &State| matches!(state, State::Acquired { member, .. } if is_gone(member));
         for (offsets, status) in self.select(self.ranges.start()..self.ranges.end(), is_revoked) {

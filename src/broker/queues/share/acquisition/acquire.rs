@@ -30,14 +30,14 @@ pub enum AcquireMode {
 
 /// What a member asks for.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::share) struct Claim<'a> {
-    pub(in crate::share) member: &'a Arc<str>,
-    pub(in crate::share) mode: AcquireMode,
-    pub(in crate::share) records_max: i64,
+pub(crate) struct Claim<'a> {
+    pub(crate) member: &'a Arc<str>,
+    pub(crate) mode: AcquireMode,
+    pub(crate) records_max: i64,
     /// New records are split into ranges of about this many, at the ends of stored batches.
-    pub(in crate::share) batch_size: i64,
+    pub(crate) batch_size: i64,
     /// The response already has records of this partition.
-    pub(in crate::share) has_records: bool,
+    pub(crate) has_records: bool,
 }
 
 /// Consecutive records that a member has acquired.
@@ -52,16 +52,16 @@ pub struct AcquiredRange {
 
 /// The result of one acquisition.
 #[derive(Debug, Default)]
-pub(in crate::share) struct Acquired {
-    pub(in crate::share) ranges: Vec<AcquiredRange>,
+pub(crate) struct Acquired {
+    pub(crate) ranges: Vec<AcquiredRange>,
     /// The response must get no further records of this partition.
-    pub(in crate::share) is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 impl Acquisitions {
     /// Returns the lowest offset from `from` on that could be acquired if the log has it, or `None`
     /// if the window is full.
-    pub(in crate::share) fn next_offset(&self, from: Offset, policy: &Policy) -> Option<Offset> {
+    pub(crate) fn next_offset(&self, from: Offset, policy: &Policy) -> Option<Offset> {
         if self.room_for_redelivery(policy) <= 0 {
             return None;
         }
@@ -73,7 +73,7 @@ impl Acquisitions {
 
     /// Archives what a read has shown to be undeliverable: the offsets in `read` that none of its
     /// `batches` contains, and control and aborted batches.
-    pub(in crate::share) fn skip_missing(&mut self, read: Range<Offset>, batches: &[BatchSpan]) {
+    pub(crate) fn skip_missing(&mut self, read: Range<Offset>, batches: &[BatchSpan]) {
         let mut next = read.start;
         for batch in batches.iter().filter(|batch| !batch.is_skipped) {
             if next < batch.offsets.start {
@@ -87,7 +87,7 @@ impl Acquisitions {
     }
 
     /// Locks available records of `batches` for a member, lowest first.
-    pub(in crate::share) fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         claim: Claim<'_>,
         batches: &[BatchSpan],

@@ -23,20 +23,20 @@ const STORED_REASON_BYTES_MAX: usize = 256 << 10;
 
 /// The changes since the previous update.
 #[derive(Debug)]
-pub(in crate::share) struct Update {
-    pub(in crate::share) start_offset: Offset,
+pub(crate) struct Update {
+    pub(crate) start_offset: Offset,
     /// The finished records above the start offset.
-    pub(in crate::share) delivery_complete_count: i32,
+    pub(crate) delivery_complete_count: i32,
     /// None is below the start offset. They are sorted and disjoint, except that some are repeated
     /// at the end with an annotation.
-    pub(in crate::share) batches: Vec<StateBatch>,
+    pub(crate) batches: Vec<StateBatch>,
     /// The dead letters to write once this update is durable.
-    pub(in crate::share) undeliverable: Vec<Undeliverable>,
+    pub(crate) undeliverable: Vec<Undeliverable>,
 }
 
 impl Acquisitions {
     /// Restores the stored state. Offsets that no batch covers are new. `seed` must be random.
-    pub(in crate::share) fn restore(
+    pub(crate) fn restore(
         start_offset: Offset,
         batches: &[StateBatch],
         policy: &Policy,
@@ -69,7 +69,7 @@ impl Acquisitions {
 
     /// Starts the back-offs of restored records again from `since`, because their deadlines are not
     /// stored. Otherwise a series of restarts would use up their delivery attempts.
-    pub(in crate::share) fn resume_backoffs(&mut self, policy: &Policy, since: Duration) {
+    pub(crate) fn resume_backoffs(&mut self, policy: &Policy, since: Duration) {
         let all = self.ranges.start()..self.ranges.end();
         for (offsets, status) in self.select(all, |state| *state == State::Available) {
             if !status.is_new()
@@ -84,12 +84,7 @@ impl Acquisitions {
 
     /// Replaces the back-off of the restored records that workers have delayed by the rest of their
     /// delay. `wall` and `now` are the same instant.
-    pub(in crate::share) fn resume_delays(
-        &mut self,
-        batches: &[StateBatch],
-        wall: Timestamp,
-        now: Duration,
-    ) {
+    pub(crate) fn resume_delays(&mut self, batches: &[StateBatch], wall: Timestamp, now: Duration) {
         for batch in batches.iter().filter(|batch| batch.state == DeliveryState::Available) {
             let annotation = batch.annotation.as_deref();
             let Some(not_before) = annotation.and_then(|annotation| annotation.not_before) else {
@@ -108,12 +103,12 @@ impl Acquisitions {
     }
 
     /// Returns true if there is something to write.
-    pub(in crate::share) fn has_update(&self) -> bool {
+    pub(crate) fn has_update(&self) -> bool {
         !self.changed.is_empty() || !self.undeliverable.is_empty()
     }
 
     /// `wall` is the time of the changes.
-    pub(in crate::share) fn take_update(&mut self, wall: Timestamp) -> Update {
+    pub(crate) fn take_update(&mut self, wall: Timestamp) -> Update {
         self.merge_finished();
         self.changed.sort_unstable_by_key(|offsets| offsets.start);
         let mut batches = Vec::new();

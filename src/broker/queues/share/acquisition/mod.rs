@@ -235,23 +235,23 @@ pub(super) fn len(offsets: &Range<Offset>) -> i64 {
 
 /// No new record is handed out while this many separate ranges are unfinished. It bounds the state
 /// when records wait in back-off, where the window does not.
-pub(in crate::share) const UNFINISHED_RANGES_MAX: i64 = 8_192;
+pub(crate) const UNFINISHED_RANGES_MAX: i64 = 8_192;
 
 /// The settings that apply to one change. They may differ from one change to the next.
 #[derive(Clone, Debug)]
-pub(in crate::share) struct Policy {
-    pub(in crate::share) lock_duration: Duration,
-    pub(in crate::share) delivery_count_limit: i16,
+pub(crate) struct Policy {
+    pub(crate) lock_duration: Duration,
+    pub(crate) delivery_count_limit: i16,
     /// The size of the window.
-    pub(in crate::share) record_locks_max: i64,
-    pub(in crate::share) unfinished_ranges_max: i64,
-    pub(in crate::share) renew_enabled: bool,
-    pub(in crate::share) backoff: Option<RedeliveryBackoff>,
-    pub(in crate::share) has_dead_letters: bool,
+    pub(crate) record_locks_max: i64,
+    pub(crate) unfinished_ranges_max: i64,
+    pub(crate) renew_enabled: bool,
+    pub(crate) backoff: Option<RedeliveryBackoff>,
+    pub(crate) has_dead_letters: bool,
 }
 
 impl Policy {
-    pub(in crate::share) fn of(settings: &ShareSettings) -> Self {
+    pub(crate) fn of(settings: &ShareSettings) -> Self {
         Self {
             lock_duration: Duration::from_millis(settings.lock_duration_ms.unsigned_abs().into()),
             delivery_count_limit: settings.delivery_count_limit,

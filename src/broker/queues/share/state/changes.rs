@@ -12,13 +12,15 @@ use highwater_broker_operations::coordinators::{
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::{GroupCommand, GroupShard};
 use highwater_coordinator::runtime::{CallError, ShardRef};
-use highwater_coordinator::share::{ShareGroupCommand, ShareGroupError, StateChange, StateChanges};
-use highwater_coordinator::share_state::{DeliveryState, ShareState};
+use highwater_coordinator::share::{
+    ShareGroupCommand, ShareGroupError, StateChange, StateChanges, TopicIdPartition,
+};
+use highwater_coordinator::share_state::{DeliveryState, SharePartitionKey, ShareState};
 use highwater_env::BoxFuture;
+use highwater_observe::warn;
 use highwater_types::LeaderEpoch;
 
 use super::{ShareStateError, StateStore};
-use crate::share::TopicIdPartition;
 
 /// The logger `highwater.broker.coordinators` selects these events.
 const LOG_TARGET: &str = "highwater::broker::coordinators::share_groups";

@@ -19,10 +19,11 @@ use highwater_broker_partitions::internal_topics::SHARE_GROUP_STATE;
 use highwater_broker_partitions::persistence::Persistence;
 use highwater_broker_peers::router::Router;
 use highwater_coordinator::runtime::{CallError, ShardRef};
-use highwater_coordinator::share_state::{SharePartitionKey, ShareState, ShareStates};
-use highwater_env::{BoxFuture, Env};
+use highwater_coordinator::share_state::{
+    Rejection, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
+};
+use highwater_env::{self as env, BoxFuture, Env};
 use highwater_metadata::MetadataStore;
-use highwater_security::sasl::Rejection;
 use highwater_types::{BrokerId, LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
