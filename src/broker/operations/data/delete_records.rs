@@ -168,16 +168,13 @@ fn advance_log_start_offset(
         return Err(DeleteRecordsError::OutOfRange);
     }
     if to > high_watermark {
-        let error = if synced_in_time {
-            DeleteRecordsError::OutOfRange
-        } else {
-            DeleteRecordsError::TimedOut
-        };
-        return Err(error);
+        return Err(match synced_in_time {
+            true => DeleteRecordsError::OutOfRange,
+            false => DeleteRecordsError::TimedOut,
+        });
     }
-    if let Some(pending) =
-        partition.first_pending().filter(|pending| *pending < to && synced_in_time)
-    {
+    let pending = partition.first_pending().filter(|pending| *pending < to);
+    if synced_in_time && let Some(pending) = pending {
         info!(partition = %partition.name(), %pending, "refusing DeleteRecords: a scheduled record is pending; cancel it first");
         return Err(DeleteRecordsError::PendingSchedule);
     }

@@ -98,9 +98,8 @@ impl DataPlane {
                     resolve_all(&lookups, isolation)
                 }
                 None => {
-                    this.partitions
-                        .open_parallel(lookups.iter().map(|requested| &requested.partition))
-                        .await;
+                    let partitions = lookups.iter().map(|requested| &requested.partition);
+                    this.partitions.open_parallel(partitions).await;
                     this.search(open_and_sync(lookups).await, isolation).await
                 }
             }

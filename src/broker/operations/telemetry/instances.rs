@@ -32,7 +32,7 @@ pub(super) struct Instances {
     memory: Arc<ByteBudget>,
     series_max: usize,
     next_sweep: Duration,
-    totals: Totals,
+    pub(super) totals: Totals,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -172,10 +172,6 @@ impl Instances {
         instance.metrics =
             metrics.filter(|metrics| !metrics.series.is_empty()).map(|metrics| (metrics, permit));
         self.totals.series += instance.series_count();
-    }
-
-    pub(super) fn count_rejected_push(&mut self) {
-        self.totals.rejected_pushes += 1;
     }
 
     pub(super) fn remove_expired(&mut self, now: Duration) {

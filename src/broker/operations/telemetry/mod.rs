@@ -30,9 +30,8 @@ use highwater_records::compress::Decompressor;
 use highwater_types::Uuid;
 use parking_lot::{Mutex, MutexGuard};
 
-pub use self::instance::ClientIdentity;
-pub use self::instance::ClientMetrics;
 use self::instance::Instance;
+pub use self::instance::{ClientIdentity, ClientMetrics};
 use self::instances::Instances;
 pub use self::instances::TelemetryStats;
 use self::series::PushedSeries;
@@ -147,7 +146,7 @@ impl Telemetry {
             Ok((pushed, memory))
         });
         let mut instances = self.instances.lock();
-        let (pushed, _memory) = decoded.inspect_err(|_| instances.count_rejected_push())?;
+        let (pushed, _memory) = decoded.inspect_err(|_| instances.totals.rejected_pushes += 1)?;
         instances.store(push.instance_id, pushed, self.env.clock.wall());
         Ok(())
     }
@@ -207,7 +206,7 @@ impl Telemetry {
         let subscriptions = self.subscriptions();
         let now = self.env.clock.monotonic();
         let mut instances = self.instances.lock();
-        if !instances.is_current(id, subscriptions.version(), now) {
+        if !instances.is_current(id, subscriptions.version, now) {
             let first = instances.first_identity(id, client);
             let client = first.as_deref().unwrap_or(client);
             let selection =

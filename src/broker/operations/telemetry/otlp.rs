@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use super::protobuf::{Malformed, Value, fields, repeated, string, text};
+use super::series::Decoder;
 
 // Field numbers, named after their message.
 const DATA_RESOURCE_METRICS: u64 = 1;
@@ -31,16 +32,6 @@ const KEY_VALUE_VALUE: u64 = 2;
 
 const TEMPORALITY_DELTA: u64 = 1;
 
-/// Receives the contents of a payload.
-pub(super) trait Visitor {
-    fn resource(&mut self, attributes: Attributes<'_>) -> Result<(), Malformed>;
-
-    /// Whether the points of this metric are wanted.
-    fn wants(&self, metric: &str) -> bool;
-
-    fn point(&mut self, point: Point<'_>) -> Result<(), Malformed>;
-}
-
 /// One value of a metric.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Point<'a> {
@@ -61,24 +52,24 @@ pub(super) struct Attributes<'a> {
     number: u64,
 }
 
-pub(super) fn walk(payload: &[u8], visitor: &mut impl Visitor) -> Result<(), Malformed> {
+pub(super) fn walk(payload: &[u8], decoder: &mut Decoder<'_>) -> Result<(), Malformed> {
     for resource_metrics in repeated(payload, DATA_RESOURCE_METRICS) {
         let resource_metrics = resource_metrics?;
         for resource in repeated(resource_metrics, RESOURCE_METRICS_RESOURCE) {
-            visitor.resource(Attributes { message: resource?, number: RESOURCE_ATTRIBUTES })?;
+            decoder.resource(Attributes { message: resource?, number: RESOURCE_ATTRIBUTES })?;
         }
         for scope_metrics in repeated(resource_metrics, RESOURCE_METRICS_SCOPE_METRICS) {
             for metric in repeated(scope_metrics?, SCOPE_METRICS_METRICS) {
-                walk_metric(metric?, visitor)?;
+                walk_metric(metric?, decoder)?;
             }
         }
     }
     Ok(())
 }
 
-fn walk_metric(message: &[u8], visitor: &mut impl Visitor) -> Result<(), Malformed> {
+fn walk_metric(message: &[u8], decoder: &mut Decoder<'_>) -> Result<(), Malformed> {
     let metric = string(message, METRIC_NAME)?;
-    if !visitor.wants(metric) {
+    if !decoder.selection.includes(metric) {
         return Ok(());
     }
     for field in fields(message) {
@@ -90,7 +81,7 @@ fn walk_metric(message: &[u8], visitor: &mut impl Visitor) -> Result<(), Malform
             let attributes = Attributes { message: message?, number };
             let point =
                 Point { metric, suffix: "", is_monotonic, is_delta, attributes, value: 0.0 };
-            walk_point(kind, point, visitor)?;
+            walk_point(kind, point, decoder)?;
         }
     }
     Ok(())
@@ -107,7 +98,7 @@ fn attributes_number(kind: u64) -> Option<u64> {
 }
 
 /// Visits `point` once for each value in its message.
-fn walk_point(kind: u64, point: Point<'_>, visitor: &mut impl Visitor) -> Result<(), Malformed> {
+fn walk_point(kind: u64, point: Point<'_>, decoder: &mut Decoder<'_>) -> Result<(), Malformed> {
     let is_number = matches!(kind, METRIC_GAUGE | METRIC_SUM);
     let mut number = None;
     let mut count = None;
@@ -127,7 +118,7 @@ fn walk_point(kind: u64, point: Point<'_>, visitor: &mut impl Visitor) -> Result
         count.map(|value| Point { value, suffix: "_count", is_monotonic: true, ..point }),
         sum.map(|value| Point { value, suffix: "_sum", ..point }),
     ];
-    values.into_iter().flatten().try_for_each(|point| visitor.point(point))
+    values.into_iter().flatten().try_for_each(|point| decoder.point(point))
 }
 
 /// The last occurrence of a varint field, or 0.

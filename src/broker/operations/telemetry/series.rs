@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Selection;
-use super::otlp::{self, Attributes, Point, Visitor};
+use super::otlp::{self, Attributes, Point};
 use super::protobuf::Malformed;
 
 /// The limits of one instance. A Java producer of one topic has about 100 series.
@@ -149,11 +149,8 @@ impl PushedSeries {
         for series in continued.into_iter().chain(new) {
             merged.dropped_points += u64::from(!merged.try_add(series, capacity));
         }
-        for total in omitted
-            .into_iter()
-            .flatten()
-            .filter(|series| series.is_delta && selection.includes(&series.metric))
-        {
+        let totals = omitted.into_iter().flatten().filter(|series| series.is_delta);
+        for total in totals.filter(|total| selection.includes(&total.metric)) {
             merged.try_add(total.clone(), capacity);
         }
         merged.series.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
@@ -170,14 +167,8 @@ impl PushedSeries {
         let Some(labels) = labels(point.attributes)? else { return Ok(false) };
         let Point { value, is_delta, .. } = point;
         let kind = if point.is_monotonic { SeriesKind::Counter } else { SeriesKind::Gauge };
-        let series = Series {
-            name: series_name(point),
-            labels,
-            kind,
-            value,
-            metric: point.metric.into(),
-            is_delta,
-        };
+        let name = series_name(point);
+        let series = Series { name, labels, kind, value, metric: point.metric.into(), is_delta };
         // One such delta would spoil the total for good.
         let is_invalid = is_delta && (!value.is_finite() || point.is_monotonic && value < 0.0);
         if is_invalid || self.bytes + series.memory_bytes() > INSTANCE_BYTES_MAX {
@@ -202,14 +193,15 @@ impl Merged {
     }
 }
 
-struct Decoder<'a> {
+/// Receives the contents of a payload.
+pub(super) struct Decoder<'a> {
     pushed: PushedSeries,
-    selection: &'a Selection,
+    pub(super) selection: &'a Selection,
 }
 
-impl Visitor for Decoder<'_> {
+impl Decoder<'_> {
     /// Java repeats the resource for every metric, so the attributes of all are combined.
-    fn resource(&mut self, attributes: Attributes<'_>) -> Result<(), Malformed> {
+    pub(super) fn resource(&mut self, attributes: Attributes<'_>) -> Result<(), Malformed> {
         for (name, value) in labels(attributes)?.unwrap_or_default() {
             if self.pushed.attributes.len() < LABELS_MAX {
                 self.pushed.attributes.insert(name, value);
@@ -218,11 +210,7 @@ impl Visitor for Decoder<'_> {
         Ok(())
     }
 
-    fn wants(&self, metric: &str) -> bool {
-        self.selection.includes(metric)
-    }
-
-    fn point(&mut self, point: Point<'_>) -> Result<(), Malformed> {
+    pub(super) fn point(&mut self, point: Point<'_>) -> Result<(), Malformed> {
         let is_added = self.pushed.try_add(point)?;
         self.pushed.dropped_points += u64::from(!is_added);
         Ok(())

@@ -57,7 +57,7 @@ pub(crate) enum InvalidSubscription {
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     /// Increases with every change.
-    version: u64,
+    pub(super) version: u64,
     by_name: BTreeMap<String, Arc<Overrides>>,
 }
 
@@ -94,11 +94,8 @@ impl Subscription {
         }
         let selectors =
             selectors.iter().map(|selector| parse_selector(selector)).collect::<Result<_, _>>()?;
-        Ok(Self {
-            prefixes,
-            interval: Duration::from_millis(interval_ms.unsigned_abs()),
-            selectors,
-        })
+        let interval = Duration::from_millis(interval_ms.unsigned_abs());
+        Ok(Self { prefixes, interval, selectors })
     }
 
     /// A pattern that exceeds its work budget does not match.
@@ -157,10 +154,6 @@ impl Subscriptions {
     /// The name and configs of each subscription, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Overrides)> {
         self.by_name.iter().map(|(name, configs)| (name.as_str(), &**configs))
-    }
-
-    pub(super) fn version(&self) -> u64 {
-        self.version
     }
 
     /// Evaluates the subscriptions for a client. One that Kafka has stored and that is invalid here

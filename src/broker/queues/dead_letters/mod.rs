@@ -433,7 +433,6 @@ fn append_batch(
         return Ok((letter.remaining.end, Written::Nothing));
     };
     let now = writer.env.clock.wall();
-    let PartitionRef { topic_id, index } = target.partition;
     let copy = batch::Copy { letter, source: &source, target: &target, now, settings: &settings };
     let pool = writer.budget.pool(Pool::Decompression);
     let mut memory = pool.empty_permit();
@@ -449,17 +448,22 @@ fn append_batch(
         let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
         return Ok((next, Written::Remote(leader, writer.router.call(leader, request), memory)));
     }
-    let partition = open(writer.partitions.find_by_id(topic_id, index))?;
+    let partition = open_target(writer, target.partition)?;
     Ok((next, Written::Local(append(partition, bytes, now)?)))
 }
 
-/// Appends to a dead-letter partition, which is `None` if it has been deleted. Blocks.
+/// Blocks.
+fn open_target(writer: &DeadLetters, target: PartitionRef) -> Result<Arc<Partition>, WriteError> {
+    let partition = open(writer.partitions.find_by_id(target.topic_id, target.index))?;
+    Ok(partition.ok_or(PartitionAppendError::Retired)?)
+}
+
+/// Blocks.
 fn append(
-    partition: Option<Arc<Partition>>,
+    partition: Arc<Partition>,
     batch: Vec<u8>,
     now: Timestamp,
 ) -> Result<Appended, WriteError> {
-    let partition = partition.ok_or(PartitionAppendError::Retired)?;
     // The added headers may take a record beyond the limit; `batch` checks the rest of it.
     let rules =
         BatchRules { max_message_bytes: i32::MAX, ..partition.topic().policy().rules.clone() };

@@ -10,7 +10,7 @@ use highwater_env::{Step, off_thread};
 use highwater_types::BrokerId;
 use highwater_types::wire::wire_structs;
 
-use super::{Appended, DeadLetters, WriteError, append, open};
+use super::{Appended, DeadLetters, WriteError, append, open_target};
 
 wire_structs! {
     struct AppendDeadLetters {
@@ -56,23 +56,16 @@ pub(super) fn append_dead_letters(
 /// The sender may just have restricted the readers of the topic, which this broker must know first.
 async fn append_when_current(
     writer: Arc<DeadLetters>,
-    request: AppendDeadLetters,
+    AppendDeadLetters { target, batch }: AppendDeadLetters,
 ) -> Result<Appended, WriteError> {
     if let Some(caught_up) = writer.persistence.confirm_leadership() {
         caught_up.await.map_err(|_| PartitionAppendError::Retired)?;
     }
-    off_thread(move || append_received(&writer, request)).await
-}
-
-/// Blocks.
-fn append_received(
-    writer: &DeadLetters,
-    request: AppendDeadLetters,
-) -> Result<Appended, WriteError> {
-    let AppendDeadLetters { target, batch } = request;
-    if !is_plain_batch(&batch) {
-        return Err(WriteError::Malformed);
-    }
-    let partition = open(writer.partitions.find_by_id(target.topic_id, target.index))?;
-    append(partition, batch.into(), writer.env.clock.wall())
+    off_thread(move || {
+        if !is_plain_batch(&batch) {
+            return Err(WriteError::Malformed);
+        }
+        append(open_target(&writer, target)?, batch.into(), writer.env.clock.wall())
+    })
+    .await
 }

@@ -17,7 +17,7 @@ use highwater_observe::warn;
 use highwater_types::wire::wire_structs;
 use highwater_types::{BrokerId, Offset, Timestamp};
 
-use super::{DeadLetter, DeadLetters, Route, WriteError, find_route, open};
+use super::{DeadLetter, DeadLetters, Route, WriteError, find_route, open_target};
 
 wire_structs! {
     struct FindWrittenDeadLetters {
@@ -97,9 +97,7 @@ async fn search_durably(
     request: FindWrittenDeadLetters,
 ) -> Result<BTreeSet<Offset>, WriteError> {
     let (partition, end, found) = off_thread(move || {
-        let PartitionRef { topic_id, index } = request.target;
-        let partition = open(writer.partitions.find_by_id(topic_id, index))?;
-        let partition = partition.ok_or(PartitionAppendError::Retired)?;
+        let partition = open_target(&writer, request.target)?;
         let view = partition.offsets().view;
         let mut found = BTreeSet::new();
         let searched = request.search(&writer, &view, &mut found);

@@ -3,11 +3,8 @@
 //! A redrive commits its position in the dead-letter topic to the consumer group `__redrive.GROUP`,
 //! followed by its filter. A dead letter has been redriven if it matches a filter whose position is
 //! beyond it, so runs with different filters neither repeat nor hide each other's records.
-//!
-//! The cursors of requests. Their text is `PARTITION:START-END`, repeated with commas.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::ops::Range;
 
 use highwater_coordinator::REDRIVE_GROUP_PREFIX;
@@ -49,10 +46,8 @@ impl Positions {
 
     /// The offset below which nothing is left for a redrive with `filter`.
     pub(super) fn resume_at(&self, filter: &Filter, partition: PartitionIndex) -> Offset {
-        let covering = self
-            .0
-            .iter()
-            .filter(|(recorded, _)| recorded == filter || *recorded == Filter::default());
+        let all = Filter::default();
+        let covering = self.0.iter().filter(|(recorded, _)| recorded == filter || *recorded == all);
         covering.filter_map(|(_, at)| at.get(&partition)).copied().max().unwrap_or(Offset::ZERO)
     }
 
@@ -111,7 +106,8 @@ impl LetterState {
     }
 }
 
-/// The offsets of the dead-letter topic that a run has yet to read.
+/// The offsets of the dead-letter topic that a run has yet to read. As the cursor of a request, its
+/// text is `PARTITION:START-END`, repeated with commas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remaining(pub(super) BTreeMap<PartitionIndex, Range<Offset>>);
 
@@ -123,11 +119,9 @@ impl Remaining {
 
     /// Returns `None` if nothing is left.
     pub(super) fn to_cursor(&self) -> Option<String> {
-        let mut cursor = String::new();
-        for (partition, Range { start, end }) in self.ranges() {
-            let comma = if cursor.is_empty() { "" } else { "," };
-            write!(cursor, "{comma}{partition}:{start}-{end}").expect("a string can grow");
-        }
+        let ranges = self.ranges().into_iter();
+        let entries = ranges.map(|(index, Range { start, end })| format!("{index}:{start}-{end}"));
+        let cursor = Vec::from_iter(entries).join(",");
         (!cursor.is_empty()).then_some(cursor)
     }
 

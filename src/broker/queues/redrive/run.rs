@@ -98,13 +98,8 @@ pub async fn redrive<A: Access>(
         Err(error) if run.by_topic.is_empty() && run.lost == 0 => return Err(error),
         result => result.err(),
     };
-    Ok(Redriven {
-        by_topic: run.by_topic,
-        lost: run.lost,
-        extent,
-        cursor: run.remaining.to_cursor(),
-        error,
-    })
+    let Redrive { by_topic, lost, remaining, .. } = run;
+    Ok(Redriven { by_topic, lost, extent, cursor: remaining.to_cursor(), error })
 }
 
 impl RedriveOptions {

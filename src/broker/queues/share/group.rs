@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use highwater_config::share::ShareSettings;
+use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_metadata::Image;
 use highwater_types::LeaderEpoch;
 use parking_lot::Mutex;
@@ -77,6 +78,11 @@ impl Group {
 
     pub(super) fn find(&self, id: TopicIdPartition) -> Option<Arc<SharePartition>> {
         self.partitions.lock().get(&id).cloned()
+    }
+
+    pub(super) fn key(&self, id: TopicIdPartition) -> SharePartitionKey {
+        let TopicIdPartition { topic_id, partition } = id;
+        SharePartitionKey { group: Arc::clone(&self.name), topic_id, partition }
     }
 
     /// Forgets a share-partition whose stored state has been replaced.

@@ -74,11 +74,8 @@ impl ShareDelivery {
     /// Every change of the leader raises the leader epoch.
     fn close_outdated(&self, image: &Image) {
         for partition in self.all_groups().iter().flat_map(|group| group.loaded_partitions()) {
-            if partition
-                .id
-                .state(image)
-                .is_some_and(|state| state.leader_epoch > partition.leader_epoch)
-            {
+            let state = partition.id.state(image);
+            if state.is_some_and(|state| state.leader_epoch > partition.leader_epoch) {
                 partition.close(SharePartitionError::NotLeader);
             }
         }

@@ -1,14 +1,13 @@
 //! Loads a share-partition: reads its stored state, checks it against the log, and chooses a start
 //! offset if it has none.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker_operations::data::list_offsets::{ListOffsetsPartition, OffsetQuery};
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_config::share::ShareOffsetReset;
-use highwater_coordinator::share_state::{DeliveryState, SharePartitionKey, ShareState};
+use highwater_coordinator::share_state::{DeliveryState, ShareState};
 use highwater_env::off_thread;
 use highwater_log::Isolation;
 use highwater_observe::warn;
@@ -65,9 +64,7 @@ pub(super) async fn stored_record_states(
     if delivery.has_moved(id) {
         return None;
     }
-    let TopicIdPartition { topic_id, partition } = id;
-    let key = SharePartitionKey { group: Arc::clone(&group.name), topic_id, partition };
-    let read = delivery.states.read(key, first_read_epoch(delivery, leader_epoch));
+    let read = delivery.states.read(group.key(id), first_read_epoch(delivery, leader_epoch));
     let stored = read.await.ok()?;
     let policy = &group.settings().policy;
     let mut records = restore(delivery, stored.start_offset?, &stored, policy);
@@ -170,10 +167,9 @@ async fn reset_offset(
         query,
     };
     let lookups = queries.into_iter().map(lookup).collect();
+    let results = delivery.data_plane.list_offsets(lookups, Isolation::ReadUncommitted);
     let mut offset = Offset::ZERO;
-    for listed in
-        delivery.data_plane.list_offsets(lookups, Isolation::ReadUncommitted).finish().await
-    {
+    for listed in results.finish().await {
         offset = Some(listed?.offset).filter(|found| *found != Offset::NONE).unwrap_or(offset);
     }
     Ok(offset)

@@ -162,8 +162,7 @@ impl SharePartition {
     }
 
     pub(super) fn key(&self) -> SharePartitionKey {
-        let TopicIdPartition { topic_id, partition } = self.id;
-        SharePartitionKey { group: Arc::clone(&self.group.name), topic_id, partition }
+        self.group.key(self.id)
     }
 
     /// Closes the share-partition if it was loaded before `leader_epoch`: another leader may have
@@ -350,12 +349,8 @@ impl SharePartition {
         let number = WriteNumber(active.last_write.0 + 1);
         active.last_write = number;
         active.start_write.get_or_insert(number);
-        active.writes.push_back(PendingWrite {
-            number,
-            result,
-            state: kept,
-            undeliverable: update.undeliverable,
-        });
+        let undeliverable = update.undeliverable;
+        active.writes.push_back(PendingWrite { number, result, state: kept, undeliverable });
         self.has_work.notify_one();
         number
     }

@@ -179,9 +179,7 @@ impl ShareRequest<'_> {
     }
 
     fn has_acknowledgements(&self) -> bool {
-        self.partitions
-            .values()
-            .any(|acknowledgements| !acknowledgements.as_ref().is_ok_and(Vec::is_empty))
+        !self.partitions.values().all(|requested| requested.as_ref().is_ok_and(Vec::is_empty))
     }
 }
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use highwater_broker_partitions::registry::Lookup;
+use highwater_metadata::leaders::NO_LEADER;
 use highwater_metadata::{Image, PartitionState, Topic};
-use highwater_types::LeaderEpoch;
+use highwater_types::{BrokerId, LeaderEpoch};
 
 use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
 
@@ -36,12 +37,9 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns the broker of the cluster that leads the partition.
-    pub(super) fn leader(
-        &self,
-        id: TopicIdPartition,
-    ) -> Result<highwater_types::BrokerId, SharePartitionError> {
+    pub(super) fn leader(&self, id: TopicIdPartition) -> Result<BrokerId, SharePartitionError> {
         match self.find(id)?.1.leader {
-            highwater_metadata::leaders::NO_LEADER => Err(SharePartitionError::NotLeader),
+            NO_LEADER => Err(SharePartitionError::NotLeader),
             leader => Ok(leader),
         }
     }

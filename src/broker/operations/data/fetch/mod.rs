@@ -143,7 +143,7 @@ impl DataPlane {
         let mut downloads = None;
         let mut download_deadline = None;
         loop {
-            if !attempt.is_complete() {
+            if !attempt.complete {
                 self.metrics.reads.of(ReadFrom::Files).increment();
                 let lookups = request.partitions.iter().map(|requested| &requested.partition);
                 self.partitions.open_parallel(lookups).await;

@@ -40,7 +40,8 @@ pub(super) struct ReadAttempt {
     /// The fetch must not be delayed, because of an error, a diverging epoch, records from a sealed
     /// segment, or the limit on open files.
     immediate: bool,
-    complete: bool,
+    /// False if some partition must first be read from files.
+    pub(super) complete: bool,
     withheld: Withheld,
     /// The positions of the results that are empty because their records are being downloaded.
     downloading: Vec<usize>,
@@ -127,11 +128,6 @@ impl ReadAttempt {
     /// Returns true if this attempt can be sent as the response.
     pub(super) fn is_final(&self, request: &Fetch) -> bool {
         self.complete && self.satisfies(request)
-    }
-
-    /// Returns false if some partition must first be read from files.
-    pub(super) fn is_complete(&self) -> bool {
-        self.complete
     }
 
     pub(super) fn is_downloading(&self) -> bool {

@@ -51,8 +51,8 @@ pub use self::schedule::WriteRights;
 pub use self::schema_cache::CallRegistry;
 pub(crate) use self::schema_cache::SchemaCache;
 pub use self::schemas::SchemaIds;
-use super::metrics::GaugeGuard;
-use super::{DataPlane, metrics};
+use super::DataPlane;
+use super::metrics::{self, GaugeGuard};
 
 /// The acknowledgement that a producer requests (`acks`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,7 +176,7 @@ impl DataPlane {
         }
         if self.partitions.deployment.leaders_can_move()
             && while_moving == WhileMoving::Wait
-            && request.has_moving_partition()
+            && request.batches.iter().any(ProduceBatch::is_moving)
         {
             return self.produce_after_move(request);
         }

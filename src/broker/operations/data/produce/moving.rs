@@ -17,14 +17,8 @@ pub enum WhileMoving {
     Fail,
 }
 
-impl Produce {
-    pub(super) fn has_moving_partition(&self) -> bool {
-        self.batches.iter().any(ProduceBatch::is_moving)
-    }
-}
-
 impl ProduceBatch {
-    fn is_moving(&self) -> bool {
+    pub(super) fn is_moving(&self) -> bool {
         match &self.partition {
             Lookup::Open(partition) => partition.is_released(),
             Lookup::Closed(closed) => closed.is_moving(),

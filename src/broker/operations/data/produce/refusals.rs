@@ -204,9 +204,8 @@ pub(super) fn may_have_overtaken(
     adopted_at: Timestamp,
     now: Timestamp,
 ) -> bool {
-    let is_recent = now.get().abs_diff(adopted_at.get()) < ADOPTION_WINDOW_MS;
     let Some(refusals) = batch.refusals.as_ref() else { return false };
-    if !is_recent {
+    if now.get().abs_diff(adopted_at.get()) >= ADOPTION_WINDOW_MS {
         return false;
     }
     let Some((stream, header)) = stream_of(batch) else { return false };
@@ -222,12 +221,11 @@ pub(super) fn may_have_overtaken(
 fn stream_of(batch: &ProduceBatch) -> Option<(Stream, BatchHeader)> {
     let header = BatchHeader::parse(&batch.records)
         .filter(|header| header.has_producer_id() && header.base_sequence >= 0)?;
-    let index = match &batch.partition {
-        Lookup::Open(partition) => partition.index(),
-        Lookup::Closed(closed) => closed.name().partition,
+    let log = match &batch.partition {
+        Lookup::Open(partition) => partition.log_id(),
+        Lookup::Closed(closed) => closed.log_id(),
         Lookup::Unknown => return None,
     };
-    let log = (batch.partition.topic()?.id, index);
     Some((Stream { log, producer: header.producer_id }, header))
 }
 

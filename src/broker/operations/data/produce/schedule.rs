@@ -102,18 +102,13 @@ impl ScheduleCheck<'_> {
                 first.get_or_insert(refusal);
             }
         }
-        match first {
-            None => Ok(may_remove),
-            Some(Refusal::Invalid(reason)) => {
-                Err(BatchRejection::InvalidRecord { reason, records }.into())
-            }
-            Some(Refusal::TooLate(reason)) => {
-                Err(BatchRejection::InvalidTimestamp { reason, records }.into())
-            }
-            Some(Refusal::Denied(reason)) => {
-                Err(BatchRejection::TargetDenied { reason, records }.into())
-            }
-        }
+        let rejection = match first {
+            None => return Ok(may_remove),
+            Some(Refusal::Invalid(reason)) => BatchRejection::InvalidRecord { reason, records },
+            Some(Refusal::TooLate(reason)) => BatchRejection::InvalidTimestamp { reason, records },
+            Some(Refusal::Denied(reason)) => BatchRejection::TargetDenied { reason, records },
+        };
+        Err(rejection.into())
     }
 
     fn check(

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use highwater_broker_partitions::registry::Lookup;
 use highwater_coordinator::transactions::{Partitions, TransactionError};
-use highwater_env::{BoxFuture, Step, off_thread};
+use highwater_env::{Step, off_thread};
 use highwater_log::{Admission, StaleEpoch, VerificationGuard, validate_framing};
 use highwater_records::batch::BatchHeader;
 use highwater_types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion};
@@ -49,11 +49,16 @@ impl DataPlane {
         for batch in &mut request.batches {
             batch.transactional = transactional_header(batch, request.zstd_allowed);
         }
-        let Ok(producer) = producer_of(&request.batches) else {
+        let headers = request.batches.iter().filter_map(|batch| batch.transactional);
+        let mut producers = headers.map(|header| ProducerIdAndEpoch {
+            id: header.producer_id,
+            epoch: header.producer_epoch,
+        });
+        let Some(producer) = producers.next() else { return self.produce_admitted(request) };
+        if producers.any(|other| other != producer) {
             let rejected = request.batches.iter().map(|_| Err(ProduceError::SeveralProducers));
             return Step::Now(rejected.collect());
-        };
-        let Some(producer) = producer else { return self.produce_admitted(request) };
+        }
         let written = request.batches.iter().filter_map(|batch| match &batch.partition {
             Lookup::Open(partition) => Some(partition.name()),
             Lookup::Closed(closed) => Some(closed.name()),
@@ -110,7 +115,13 @@ impl DataPlane {
         let started_at = clock.monotonic();
         let mut invalidations = 0;
         while !pending.is_empty() {
-            let results = self.call_coordinator(txn_producer, &pending).await;
+            let request = Partitions {
+                id: txn_producer.transaction.id.clone(),
+                producer: txn_producer.producer,
+                partitions: pending.iter().map(|pending| pending.partition.clone()).collect(),
+                version: txn_producer.transaction.version,
+            };
+            let results = self.coordinators.verify_partitions(request).await;
             if txn_producer.transaction.version == TransactionVersion::V1 {
                 return apply_results(batches, &pending, results);
             }
@@ -130,19 +141,6 @@ impl DataPlane {
             }
             pending = restarted;
         }
-    }
-
-    fn call_coordinator(
-        self: &Arc<Self>,
-        txn_producer: &TransactionalProducer,
-        pending: &[PendingVerification],
-    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        self.coordinators.verify_partitions(Partitions {
-            id: txn_producer.transaction.id.clone(),
-            producer: txn_producer.producer,
-            partitions: pending.iter().map(|verification| verification.partition.clone()).collect(),
-            version: txn_producer.transaction.version,
-        })
     }
 }
 
@@ -168,23 +166,6 @@ fn apply_results(
 /// must be kept to preserve the order of the batches that wait with it.
 fn is_retriable(error: TransactionError) -> bool {
     matches!(error, TransactionError::ConcurrentTransactions | TransactionError::NotAvailable)
-}
-
-/// The request has transactional batches of several producers or epochs.
-struct SeveralProducers;
-
-/// Returns the producer of the transactional batches, if there are any.
-fn producer_of(batches: &[ProduceBatch]) -> Result<Option<ProducerIdAndEpoch>, SeveralProducers> {
-    let mut producers = batches
-        .iter()
-        .filter_map(|batch| batch.transactional)
-        .map(|header| ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch });
-    let first = producers.next();
-    if producers.all(|producer| Some(producer) == first) {
-        Ok(first)
-    } else {
-        Err(SeveralProducers)
-    }
 }
 
 /// Returns the header of a transactional batch for a known partition. Its records are validated

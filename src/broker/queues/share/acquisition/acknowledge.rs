@@ -1,7 +1,4 @@
 //! Ends or renews locks: by acknowledgement, or because their holder has left.
-//!
-//! Remembers recent acceptances below the start offset too, so that a worker whose response was
-//! lost can repeat its acknowledgement.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -280,7 +277,8 @@ const RUNS_MAX: usize = 2_048;
 /// The memory of a run, in a node that is half full.
 const RUN_BYTES: usize = 2 * size_of::<(Offset, Run)>();
 
-/// Runs of consecutive offsets, by their first offset.
+/// The recent acceptances, also below the start offset, so that a worker whose response was lost
+/// can repeat its acknowledgement. It has runs of consecutive offsets, by their first offset.
 #[derive(Debug, Default)]
 pub(super) struct Accepted(BTreeMap<Offset, Run>);
 

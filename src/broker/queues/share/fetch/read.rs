@@ -57,12 +57,8 @@ pub(super) struct Allowance {
 impl Allowance {
     pub(super) fn new(limits: ShareFetchLimits) -> Self {
         let file_reads = FILE_READS_MAX.min(*FILES_PER_RESPONSE_MAX);
-        Self {
-            records: limits.records_max,
-            bytes: limits.bytes_max,
-            file_reads,
-            has_delivered: false,
-        }
+        let ShareFetchLimits { records_max: records, bytes_max: bytes, .. } = limits;
+        Self { records, bytes, file_reads, has_delivered: false }
     }
 
     pub(super) fn has_delivered(&self) -> bool {

@@ -18,7 +18,7 @@ use highwater_types::BrokerId;
 
 use super::messages::{
     CountRecords, CountedRecords, Failure, PartitionRequest, PartitionResponse, ReleaseRecords,
-    ServeFailures, ServeMember, ServedMember, WatchRecords, WatchedRecords,
+    ServeFailures, ServedMember, WatchRecords, WatchedRecords,
 };
 use crate::share::fetch::Fetcher;
 use crate::share::load::stored_record_states;
@@ -45,8 +45,10 @@ const ANY_RECORD: ShareFetchLimits = ShareFetchLimits {
 impl ShareDelivery {
     pub fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
         self.states.add_routes(routes);
+        routes.add(self, |this, sender, request| {
+            this.serve_member(sender, ServeFailures { request, failures: Vec::new() })
+        });
         routes.add(self, Self::serve_member);
-        routes.add(self, Self::serve_failures);
         routes.add(self, |this, sender, request| this.serve_release(sender, request));
         routes.add(self, |this, _, request| this.serve_watch(request));
         routes.add(self, |this, _, request| this.serve_count(request));
@@ -54,14 +56,6 @@ impl ShareDelivery {
 
     /// Applies the acknowledgements before it returns. The sender has checked the rights.
     fn serve_member(
-        self: &Arc<Self>,
-        sender: BrokerId,
-        request: ServeMember,
-    ) -> Step<ServedMember> {
-        self.serve_failures(sender, ServeFailures { request, failures: Vec::new() })
-    }
-
-    fn serve_failures(
         self: &Arc<Self>,
         sender: BrokerId,
         ServeFailures { request, failures }: ServeFailures,
@@ -89,11 +83,7 @@ impl ShareDelivery {
             member: &request.member,
             // It selects the partition that is read first.
             session_epoch: (self.env.random.next_u64() as u16).into(),
-            partitions: request
-                .partitions
-                .iter()
-                .map(|partition| (partition.id, decode(partition)))
-                .collect(),
+            partitions: request.partitions.iter().map(|at| (at.id, decode(at))).collect(),
             fetch: Some(ShareFetch { limits, forgotten: Vec::new() }),
         };
         let step = self.serve_in(session, &request, Arc::new(|_| true));

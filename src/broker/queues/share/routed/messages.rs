@@ -9,7 +9,9 @@ use highwater_broker_peers::PeerRequest;
 use highwater_env::ByteBudget;
 use highwater_log::Slice;
 use highwater_types::Offset;
-use highwater_types::wire::{Nullable, StructReader, StructWriter, Wire, WireError, wire_structs};
+use highwater_types::wire::{
+    NoneAs, Nullable, StructReader, StructWriter, Wire, WireError, wire_structs,
+};
 
 use crate::share::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, AcquiredRange, RecordStates,
@@ -47,14 +49,14 @@ wire_structs! {
     }
 
     struct AcknowledgedOffsets {
-        first: i64,
-        end: i64,
+        first: Offset,
+        end: Offset,
         /// Kafka's id of the acknowledge type, or 5 for a revocation.
         kind: i8,
         /// -1 for any delivery.
         delivery_count: i16,
-        /// -1 for any load.
-        load_id: i32 [2..] = -1,
+        /// `None` for any load.
+        load_id: Option<i32> [2..] as NoneAs<-1>,
     }
 
     struct ServedMember {
@@ -72,8 +74,8 @@ wire_structs! {
     }
 
     struct AcquiredOffsets {
-        first: i64,
-        end: i64,
+        first: Offset,
+        end: Offset,
         delivery_count: i16,
         load_id: i32 [2..],
     }
@@ -154,11 +156,11 @@ impl WatchRecords {
 impl PartitionRequest {
     pub(super) fn new(id: TopicIdPartition, acknowledgements: &[Acknowledgement]) -> Self {
         let encoded = acknowledgements.iter().map(|acknowledgement| AcknowledgedOffsets {
-            first: acknowledgement.offsets.start.get(),
-            end: acknowledgement.offsets.end.get(),
+            first: acknowledgement.offsets.start,
+            end: acknowledgement.offsets.end,
             kind: acknowledgement.kind as i8,
             delivery_count: acknowledgement.delivery_count.unwrap_or(-1),
-            load_id: acknowledgement.load_id.unwrap_or(-1),
+            load_id: acknowledgement.load_id,
         });
         Self { id, acknowledgements: encoded.collect() }
     }
@@ -169,10 +171,10 @@ impl PartitionRequest {
             let mut kinds = AcknowledgeType::ALL.into_iter().chain([AcknowledgeType::Revoke]);
             let kind = kinds.find(|kind| *kind as i8 == encoded.kind);
             decoded.push(Acknowledgement {
-                offsets: Offset::new(encoded.first)..Offset::new(encoded.end),
+                offsets: encoded.first..encoded.end,
                 kind: kind.ok_or("Unknown acknowledge type.")?,
                 delivery_count: Some(encoded.delivery_count).filter(|count| *count != -1),
-                load_id: Some(encoded.load_id).filter(|id| *id != -1),
+                load_id: encoded.load_id,
                 failure: None,
             });
         }
@@ -217,8 +219,8 @@ impl PartitionResponse {
     ) -> Option<Self> {
         let &SharePartitionResponse { acknowledge_error, fetch_error, .. } = response;
         let acquired = response.acquired.iter().map(|range| AcquiredOffsets {
-            first: range.offsets.start.get(),
-            end: range.offsets.end.get(),
+            first: range.offsets.start,
+            end: range.offsets.end,
             delivery_count: range.delivery_count,
             load_id: range.load_id,
         });
@@ -230,7 +232,7 @@ impl PartitionResponse {
     /// The records count against `pool` for as long as they exist.
     pub(super) fn into_records(self, pool: &Arc<ByteBudget>) -> (Slice, Vec<AcquiredRange>) {
         let acquired = self.acquired.iter().map(|acquired| AcquiredRange {
-            offsets: Offset::new(acquired.first)..Offset::new(acquired.end),
+            offsets: acquired.first..acquired.end,
             delivery_count: acquired.delivery_count,
             load_id: acquired.load_id,
         });
@@ -265,56 +267,54 @@ impl Wire for TopicIdPartition {
 /// unknown outcome.
 impl Nullable for SharePartitionError {
     fn read_nullable(r: &mut StructReader<'_>, _: i16) -> Result<Option<Self>, WireError> {
-        use SharePartitionError as Error;
         let code = r.i8()?;
         let offset = Offset::new(r.i64()?);
         Ok(Some(match code {
             0 => return Ok(None),
-            1 => Error::UnknownTopicId,
-            2 => Error::UnknownPartition,
-            3 => Error::Denied,
-            4 => Error::NotLeader,
-            5 => Error::Fenced,
-            6 => Error::NotInitialized,
-            7 => Error::NotLoaded,
-            8 => Error::StateUnavailable,
-            9 => Error::NoMemory,
-            10 => Error::Storage,
-            11 => Error::Corrupt,
-            12 => Error::Invalid("The leader of the partition found the request invalid."),
+            1 => Self::UnknownTopicId,
+            2 => Self::UnknownPartition,
+            3 => Self::Denied,
+            4 => Self::NotLeader,
+            5 => Self::Fenced,
+            6 => Self::NotInitialized,
+            7 => Self::NotLoaded,
+            8 => Self::StateUnavailable,
+            9 => Self::NoMemory,
+            10 => Self::Storage,
+            11 => Self::Corrupt,
+            12 => Self::Invalid("The leader of the partition found the request invalid."),
             13 => AcknowledgeError::Unordered.into(),
             14 => AcknowledgeError::NeverAcquired(offset).into(),
             15 => AcknowledgeError::NotAcquired(offset).into(),
             16 => AcknowledgeError::OtherMember(offset).into(),
             17 => AcknowledgeError::RenewDisabled.into(),
             19 => AcknowledgeError::AlreadyAccepted(offset).into(),
-            _ => Error::LeaderUnavailable,
+            _ => Self::LeaderUnavailable,
         }))
     }
 
     fn write_nullable(error: Option<&Self>, w: &mut StructWriter, _: i16) {
-        use SharePartitionError as Error;
         let (code, offset) = match error.copied() {
             None => (0, None),
-            Some(Error::UnknownTopicId) => (1, None),
-            Some(Error::UnknownPartition) => (2, None),
-            Some(Error::Denied) => (3, None),
-            Some(Error::NotLeader) => (4, None),
-            Some(Error::Fenced) => (5, None),
-            Some(Error::NotInitialized) => (6, None),
-            Some(Error::NotLoaded) => (7, None),
-            Some(Error::StateUnavailable) => (8, None),
-            Some(Error::NoMemory) => (9, None),
-            Some(Error::Storage) => (10, None),
-            Some(Error::Corrupt) => (11, None),
-            Some(Error::Invalid(_)) => (12, None),
-            Some(Error::Acknowledge(AcknowledgeError::Unordered)) => (13, None),
-            Some(Error::Acknowledge(AcknowledgeError::NeverAcquired(at))) => (14, Some(at)),
-            Some(Error::Acknowledge(AcknowledgeError::NotAcquired(at))) => (15, Some(at)),
-            Some(Error::Acknowledge(AcknowledgeError::OtherMember(at))) => (16, Some(at)),
-            Some(Error::Acknowledge(AcknowledgeError::RenewDisabled)) => (17, None),
-            Some(Error::LeaderUnavailable) => (18, None),
-            Some(Error::Acknowledge(AcknowledgeError::AlreadyAccepted(at))) => (19, Some(at)),
+            Some(Self::UnknownTopicId) => (1, None),
+            Some(Self::UnknownPartition) => (2, None),
+            Some(Self::Denied) => (3, None),
+            Some(Self::NotLeader) => (4, None),
+            Some(Self::Fenced) => (5, None),
+            Some(Self::NotInitialized) => (6, None),
+            Some(Self::NotLoaded) => (7, None),
+            Some(Self::StateUnavailable) => (8, None),
+            Some(Self::NoMemory) => (9, None),
+            Some(Self::Storage) => (10, None),
+            Some(Self::Corrupt) => (11, None),
+            Some(Self::Invalid(_)) => (12, None),
+            Some(Self::Acknowledge(AcknowledgeError::Unordered)) => (13, None),
+            Some(Self::Acknowledge(AcknowledgeError::NeverAcquired(at))) => (14, Some(at)),
+            Some(Self::Acknowledge(AcknowledgeError::NotAcquired(at))) => (15, Some(at)),
+            Some(Self::Acknowledge(AcknowledgeError::OtherMember(at))) => (16, Some(at)),
+            Some(Self::Acknowledge(AcknowledgeError::RenewDisabled)) => (17, None),
+            Some(Self::LeaderUnavailable) => (18, None),
+            Some(Self::Acknowledge(AcknowledgeError::AlreadyAccepted(at))) => (19, Some(at)),
         };
         w.i8(code);
         w.i64(offset.unwrap_or(Offset::NONE).get());

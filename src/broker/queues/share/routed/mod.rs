@@ -25,8 +25,8 @@ use highwater_types::BrokerId;
 use tokio::sync::Notify;
 
 use self::messages::{
-    CountRecords, PartitionRequest, ReleaseRecords, ServeFailures, ServeMember, ServedMember,
-    WorkerFailure,
+    CountRecords, PartitionRequest, PartitionResponse, ReleaseRecords, ServeFailures, ServeMember,
+    ServedMember, WorkerFailure,
 };
 use self::receive::{Receive, Watches};
 use super::reply::{Reply, ShareResponse};
@@ -119,19 +119,12 @@ impl Relay {
         }
         Box::pin(async move {
             for (ids, call) in calls {
-                let errors: Vec<_> = match call.await {
-                    Ok(served) => served
-                        .partitions
-                        .iter()
-                        .map(|partition| (partition.id, partition.acknowledge_error))
-                        .collect(),
-                    Err(_) => {
-                        let error = Some(SharePartitionError::LeaderUnavailable);
-                        ids.into_iter().map(|id| (id, error)).collect()
-                    }
-                };
-                for (id, error) in errors {
-                    response.partitions.entry(id).or_default().acknowledge_error = error;
+                let served = call.await.unwrap_or_else(|_| {
+                    ServedMember::failed(&ids, SharePartitionError::LeaderUnavailable)
+                });
+                for PartitionResponse { id, acknowledge_error, .. } in served.partitions {
+                    response.partitions.entry(id).or_default().acknowledge_error =
+                        acknowledge_error;
                 }
             }
             response
@@ -182,11 +175,8 @@ impl ShareDelivery {
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
         let group = self.find_or_add_group(request.group);
         let Some(relay) = &self.relay else {
-            return self.serve_in(
-                ShareSession::detached(&group, request.member),
-                request,
-                may_read,
-            );
+            let session = ShareSession::detached(&group, request.member);
+            return self.serve_in(session, request, may_read);
         };
         let resolver = Resolver::new(self, &*may_read);
         let response = Reply::new(&group.settings()).response;

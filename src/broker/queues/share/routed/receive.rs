@@ -3,8 +3,6 @@
 //! Records are acquired from one leader at a time and without a wait, so none are acquired beyond
 //! the limits of the request. To wait, the fetch watches all leaders, which acquires nothing.
 //!
-//! The long polls with which a broker waits for records on the leaders.
-//!
 //! A request to another broker cannot be withdrawn, so a watch usually outlives the fetch that has
 //! started it. All fetches of a group for the same partitions therefore share one.
 
@@ -140,9 +138,8 @@ impl Receive {
                 }
                 Ok(probed) => {
                     let failures = probed.failures.iter();
-                    self.errors.extend(
-                        failures.filter_map(|partition| Some((partition.id, partition.error?))),
-                    );
+                    self.errors
+                        .extend(failures.filter_map(|failed| Some((failed.id, failed.error?))));
                 }
                 Err(_) => self.set_unavailable(&partitions),
             }
@@ -170,12 +167,8 @@ impl Receive {
             self.set_unavailable(partitions);
             return None;
         };
-        self.errors.extend(
-            served
-                .partitions
-                .iter()
-                .filter_map(|partition| Some((partition.id, partition.fetch_error?))),
-        );
+        let partitions = served.partitions.iter();
+        self.errors.extend(partitions.filter_map(|served| Some((served.id, served.fetch_error?))));
         served.partitions.iter().any(|partition| !partition.acquired.is_empty()).then_some(served)
     }
 
