@@ -36,25 +36,21 @@ impl Broker {
         self.partitions.delivery_context.recovered().await;
     }
 
-    /// Starts dropping the read caches if the memory budget is exhausted and they hold part of it.
     pub fn evict_caches_if_short(self: &Arc<Self>) {
         self.data_plane.evict_caches_if_short()
     }
 
-    /// Reloads the key and trust stores whose files have changed. Blocks.
+    /// Blocks.
     pub fn reload_tls_stores(&self) {
         self.admin().reload_tls_stores();
     }
 
-    /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
-    /// Everything that was acknowledged is in the log. A share session that ends after this uses up
-    /// no delivery attempt.
+    /// A share session that ends after this uses up no delivery attempt.
     pub fn stop_groups(&self) {
         self.share_delivery.stopping.request();
         self.coordinators.stop_groups()
     }
 
-    /// Collects the open transactions from every shard that has a log.
     pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
         self.coordinators.open_transactions()
     }
@@ -68,7 +64,6 @@ impl Broker {
         self.partitions.read_outcomes(queries)
     }
 
-    /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.
     pub fn stop_transactions(&self) {
         self.coordinators.stop_transactions()
     }

@@ -103,10 +103,9 @@ pub use self::response_memory::{ResponseMemory, ResponsePermit};
 /// changes are serialized by one lock anyway.
 const ADMIN_REQUESTS_MAX: usize = 4;
 
-/// A broker without any front end. Its methods forward to private components.
+/// A broker without any front end.
 #[derive(Debug)]
 pub struct Broker {
-    /// The clock, random source and file system.
     pub env: Env,
     /// The static config, as of startup.
     pub settings: Arc<BrokerSettings>,
@@ -119,14 +118,12 @@ pub struct Broker {
     /// The share of the budget for coordinator state.
     pub coordinator_memory: Arc<StateMemory>,
     pub metrics: Arc<Metrics>,
-    /// The state reported by health probes.
     pub health: Arc<Health>,
     /// Limits the admin requests on the blocking pool. A request that waits for a permit occupies
     /// no thread.
     pub admin_permits: Arc<Semaphore>,
     /// The partitions used since startup.
     pub partitions: Arc<PartitionRegistry>,
-    /// The partition moves between log directories.
     pub moves: Arc<Moves>,
     pub shutdown: Shutdown,
     pub tls: Arc<TlsListeners>,

@@ -29,7 +29,6 @@ pub type MirrorCall = (MirrorRequest, oneshot::Sender<MirrorResponse>);
 wire_structs! {
     /// The body of Highwater's own request Mirror.
     struct MirrorRequest {
-        /// One of the constants below.
         command: i8,
         /// Patterns for whole topic names; empty for all topics.
         topics: Vec<String>,

@@ -41,7 +41,6 @@ pub struct ResponseMemory {
     clock: Arc<dyn Clock>,
 }
 
-/// The memory of one response, released on drop.
 #[derive(Debug)]
 pub struct ResponsePermit {
     permit: BytePermit,
@@ -95,7 +94,6 @@ impl ResponseMemory {
         self.clock.timeout(self.timeout, take).await.ok().flatten().map(ResponsePermit::of)
     }
 
-    /// Takes memory if it is available immediately.
     pub fn try_take(&self, bytes: usize) -> Option<ResponsePermit> {
         self.pool.try_take(bytes).map(ResponsePermit::of)
     }

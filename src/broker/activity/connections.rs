@@ -58,7 +58,6 @@ struct Table {
     closed: HashMap<ClientName, Traffic>,
 }
 
-/// The counters of one connection.
 #[derive(Debug)]
 pub struct ClientConnection {
     name: Mutex<ClientName>,

@@ -32,7 +32,6 @@ use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 
-/// The result of discovery.
 #[derive(Debug)]
 pub(super) struct Discovered {
     pub(super) placement: Placement,

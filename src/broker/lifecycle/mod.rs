@@ -31,10 +31,8 @@ use highwater_types::TopicPartition;
 pub use self::joining::Joining;
 pub use self::shutdown::CloseError;
 
-/// The arguments of [`Broker::open`](super::Broker::open).
 #[derive(Debug)]
 pub struct OpenBroker {
-    /// The clock, random source and file system.
     pub env: Env,
     /// The broker config, including the dynamic overrides in the metadata.
     pub settings: Arc<BrokerSettings>,
@@ -45,12 +43,10 @@ pub struct OpenBroker {
     pub failed_directories: Vec<FailedDirectory>,
     pub budget: Arc<ByteBudget>,
     pub metrics: Arc<Metrics>,
-    /// The state reported by health probes.
     pub health: Arc<Health>,
     /// The broker requests shutdown itself if it cannot continue, for example when all log
     /// directories are offline.
     pub shutdown: Shutdown,
 }
 
-/// Maps each partition to the log directory that holds it.
 type PartitionLocations = HashMap<TopicPartition, Arc<LogDir>>;

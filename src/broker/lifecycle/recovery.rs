@@ -24,7 +24,6 @@ use crate::Broker;
 /// The number of progress messages per log directory.
 const REPORTS: usize = 10;
 
-/// The recovery of one log directory.
 #[derive(Debug)]
 pub(super) struct DirectoryRecovery {
     directory: Arc<LogDir>,

@@ -80,7 +80,6 @@ impl Destination {
         Ok(self.0.coordinators.mirror_call_each(command).await.map(drop)?)
     }
 
-    /// The start offsets of a share group.
     pub async fn share_offsets(
         &self,
         group: &str,

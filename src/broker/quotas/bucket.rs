@@ -5,7 +5,6 @@ use std::time::Duration;
 /// The longest time that a response can report.
 const DELAY_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
-/// The parameters of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Limit {
     /// Tokens per second; positive.

@@ -32,7 +32,6 @@ const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
 /// client pays for the partial batch that it discards.
 const FETCH_BYTES_MIN: f64 = 1024.0 * 1024.0;
 
-/// The quotas of a broker, and their usage.
 #[derive(Debug)]
 pub(super) struct Quotas {
     /// A copy from `table`, and all that a request reads while there is no quota.
@@ -59,7 +58,6 @@ pub(super) struct Client {
     pub(super) id: Arc<str>,
 }
 
-/// What to do with a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionVerdict {
     ServeAfter(Duration),

@@ -25,7 +25,6 @@ pub(super) struct ClientHints {
     /// How many further Metadata requests do not count as a bootstrap attempt.
     ignored_lookups: AtomicU8,
     is_producer: AtomicBool,
-    /// The name and version of the client software.
     software: Mutex<Option<Arc<(String, String)>>>,
 }
 

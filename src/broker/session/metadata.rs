@@ -132,7 +132,6 @@ impl MetadataView {
         self.image.topics.values().map(AsRef::as_ref).filter(|topic| self.is_visible(topic))
     }
 
-    /// [`Self::topics`], sorted by name.
     pub fn sorted_topics(&self) -> Vec<&Topic> {
         let mut topics: Vec<&Topic> = self.topics().collect();
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));

@@ -184,7 +184,6 @@ impl SessionFactory {
         self.open(Caller::anonymous(([127, 0, 0, 1], 0).into(), ListenerId::Internal))
     }
 
-    /// The static config.
     pub fn settings(&self) -> &Arc<BrokerSettings> {
         &self.broker.settings
     }
@@ -229,7 +228,6 @@ impl fmt::Display for Caller {
     }
 }
 
-/// The listener that accepted a caller's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerId {
     /// An index into the `listeners` setting. A caller of the gateway has the listener whose

@@ -25,7 +25,6 @@ pub struct QuorumDescription {
     pub listeners: Vec<(String, String, u16)>,
 }
 
-/// Why no feature level was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateFeaturesError {
     #[error("The update failed for all features since the following feature had an error: {0}")]

@@ -21,7 +21,6 @@ impl Session {
         self.broker().sasl.get().map_or(&[], |listeners| listeners.all())
     }
 
-    /// The caller's listener, if it uses SASL.
     pub fn sasl_listener(&self) -> Option<&Arc<SaslListener>> {
         let ListenerId::Kafka(index) = self.caller().listener else { return None };
         self.broker().sasl.get()?.get(index)

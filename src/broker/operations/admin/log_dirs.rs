@@ -15,7 +15,6 @@ use highwater_types::{DirectoryId, TopicName, TopicPartition};
 
 use super::Admin;
 
-/// Why a partition move was not started.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveRequestError {
     /// The name of the `-future` directory would exceed the file system's limit.
@@ -182,13 +181,11 @@ impl From<OpenPartitionError> for MoveRequestError {
     }
 }
 
-/// One log directory and its partitions.
 #[derive(Clone, Debug)]
 pub struct DirectoryUsage {
     /// The absolute path.
     pub path: PathBuf,
     pub id: DirectoryId,
-    /// The directory has failed.
     pub offline: bool,
     /// The space on its volume, if the OS reports it.
     pub space: Option<DiskSpace>,

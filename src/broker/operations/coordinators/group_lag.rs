@@ -22,13 +22,11 @@ use super::share_lag::{ShareGroupLag, SharePositions};
 pub struct GroupLags {
     /// Ordered by id.
     pub groups: Vec<GroupLag>,
-    /// The number of shards that responded.
     pub shards_active: usize,
     /// The number of shards whose log is unusable.
     pub shards_failed: usize,
 }
 
-/// A group and its committed offsets.
 #[derive(Debug)]
 pub struct GroupLag {
     pub group: GroupId,
@@ -41,7 +39,6 @@ pub struct GroupLag {
     pub partitions: Vec<PartitionLag>,
 }
 
-/// A group's committed offset and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLag {
     pub partition: TopicPartition,
@@ -55,7 +52,6 @@ pub struct PartitionLag {
 }
 
 impl Coordinators {
-    /// Computes the lag of every group.
     pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
         let results = self.group_call_each(|| requests::Overview);
         let coordinators = Arc::clone(self);

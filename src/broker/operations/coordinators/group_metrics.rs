@@ -31,7 +31,6 @@ const ID_BYTES_PER_SERIES: usize = 128;
 /// A group without members counts as in use if it has committed within this time.
 const RECENT_COMMIT_MS: i64 = 3_600_000;
 
-/// The groups of one scrape.
 #[derive(Debug, Default)]
 pub struct GroupScrape {
     /// The groups that get series of their own.
@@ -72,12 +71,10 @@ struct Selection {
     pass: Priority,
     series_left: usize,
     selected: BTreeMap<String, GroupOverview>,
-    /// The partitions of the selected share groups.
     share_partitions: BTreeMap<GroupId, Vec<TopicIdPartition>>,
 }
 
 impl Coordinators {
-    /// Collects the group metrics for one scrape.
     pub async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
         let layers = Layers::from_statics(&self.settings.statics);
         let series_left = layers.size("highwater.metrics.group.series.max");

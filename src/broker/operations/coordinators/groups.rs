@@ -33,7 +33,6 @@ use crate::admin::configs::BrokerConfigs;
 /// The feature whose level 1 enables the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
-/// The config that lists the enabled rebalance protocols.
 const REBALANCE_PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 
 impl Coordinated for GroupShard {
@@ -44,7 +43,6 @@ impl Coordinated for GroupShard {
     }
 }
 
-/// Creates the group coordinator.
 pub(super) fn start(
     parts: CoordinatorParts,
     streams_rebalances: Arc<Counter>,

@@ -53,12 +53,10 @@ impl ProducerIds {
         })
     }
 
-    /// Takes the next id of the block, if one is left.
     fn take(&self) -> Option<ProducerId> {
         take_first(&mut self.block.lock())
     }
 
-    /// Returns true if the block has an id left.
     fn has_id(&self) -> bool {
         self.block.lock().as_ref().is_some_and(|block| block.count > 0)
     }

@@ -20,7 +20,6 @@ use super::Coordinators;
 use super::shard_log::CoordinatorLog;
 use crate::admin::topics::CreateTopicError;
 
-/// What is needed to start a coordinator.
 #[derive(Clone)]
 pub(super) struct CoordinatorParts {
     pub(super) context: Context,
@@ -30,7 +29,6 @@ pub(super) struct CoordinatorParts {
 }
 
 impl CoordinatorParts {
-    /// Creates the coordinator for a state machine.
     pub(super) fn start<M: Coordinated>(
         self,
         coordinates: CoordinatorOf,
@@ -77,7 +75,6 @@ pub trait Coordinated: Machine {
     /// The internal topic whose partitions store its shards.
     const TOPIC: &'static str;
 
-    /// Returns the coordinator that runs this state machine.
     fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>>;
 }
 

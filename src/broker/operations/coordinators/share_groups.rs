@@ -54,7 +54,6 @@ impl Coordinated for ShareStates {
     }
 }
 
-/// Creates the share coordinator.
 pub(super) fn start(parts: CoordinatorParts) -> Arc<Coordinator<ShareStates>> {
     let metadata = Arc::clone(&parts.context.metadata);
     let updates_per_snapshot = Layers::from_statics(&parts.context.settings.statics)
@@ -85,7 +84,6 @@ impl Coordinators {
         Box::pin(async move { Ok(R::response(requests::Share::response(reply.await?))) })
     }
 
-    /// Returns the effective settings of a share group.
     pub fn share_settings(&self, group: &str) -> ShareSettings {
         let image = self.metadata.image();
         let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));

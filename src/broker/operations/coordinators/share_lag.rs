@@ -27,7 +27,6 @@ pub struct SharePartitionLag {
     pub lag: Option<i64>,
 }
 
-/// The stored position of a share group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharePosition {
     /// Every record below it is finished.
@@ -50,7 +49,6 @@ impl SharePosition {
     }
 }
 
-/// The stored positions of one group.
 #[derive(Debug)]
 pub struct SharePositions {
     pub group: GroupId,

@@ -16,7 +16,6 @@ use highwater_types::Offset;
 
 use super::DataPlane;
 
-/// The records to delete from one partition.
 #[derive(Clone, Debug)]
 pub struct DeleteRecords {
     pub partition: Lookup,
@@ -24,16 +23,13 @@ pub struct DeleteRecords {
     pub before: Offset,
 }
 
-/// Why no records were deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
     /// Another broker leads the partition, or none does.
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// The topic is internal.
     #[error("records of internal topics cannot be deleted")]
     InternalTopic,
     /// The topic's `cleanup.policy` includes `compact` but not `delete`.
@@ -56,7 +52,6 @@ pub enum DeleteRecordsError {
     /// The log could not be opened, or its log directory could not be written.
     #[error("the log directory failed")]
     Storage,
-    /// The sync did not complete within the request's timeout.
     #[error("the request timed out")]
     TimedOut,
 }
@@ -65,7 +60,6 @@ pub enum DeleteRecordsError {
 pub type DeletedRecords = Vec<Result<Offset, DeleteRecordsError>>;
 
 impl DataPlane {
-    /// Advances the log start offsets of partitions.
     pub fn delete_records(
         self: &Arc<Self>,
         requested: Vec<DeleteRecords>,

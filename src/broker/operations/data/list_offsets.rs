@@ -20,7 +20,6 @@ use super::fetch::{
     not_leader, read_failed,
 };
 
-/// An offset lookup in one partition.
 #[derive(Clone, Debug)]
 pub struct ListOffsetsPartition {
     pub partition: Lookup,
@@ -29,7 +28,6 @@ pub struct ListOffsetsPartition {
     pub query: OffsetQuery,
 }
 
-/// The kinds of offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
     /// The log start offset (-2).
@@ -77,7 +75,6 @@ impl ListedOffset {
 pub type ListedOffsets = Vec<Result<ListedOffset, FetchError>>;
 
 impl DataPlane {
-    /// Looks up offsets by position, timestamp or leader epoch.
     pub fn list_offsets(
         self: &Arc<Self>,
         lookups: Vec<ListOffsetsPartition>,

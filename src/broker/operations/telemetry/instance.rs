@@ -17,7 +17,6 @@ use super::{Push, Selection, TelemetryError};
 const EXPIRY_INTERVALS: u32 = 3;
 const EXPIRY_MIN: Duration = Duration::from_secs(60);
 
-/// The sender of a request.
 #[derive(Clone, Debug)]
 pub struct ClientIdentity {
     pub principal: String,

@@ -32,7 +32,6 @@ const KEY_VALUE_VALUE: u64 = 2;
 
 const TEMPORALITY_DELTA: u64 = 1;
 
-/// One value of a metric.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Point<'a> {
     pub(super) metric: &'a str,

@@ -34,7 +34,6 @@ const ATTRIBUTES: [&str; 6] = [
     "client_source_port",
 ];
 
-/// One valid subscription.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     prefixes: Vec<String>,
@@ -64,7 +63,6 @@ pub struct Subscriptions {
 /// The union of the subscriptions that match one client.
 #[derive(Debug)]
 pub struct Selection {
-    /// The version of the subscriptions that were evaluated.
     pub(super) version: u64,
     /// Sorted prefixes of metric names, or only `*`.
     pub prefixes: Vec<String>,

@@ -161,7 +161,6 @@ pub struct Archivable {
 /// Delays a shutdown.
 pub(crate) type InProgress = OwnedRwLockReadGuard<()>;
 
-/// The writer of all dead letters of a broker.
 #[derive(Debug)]
 pub struct DeadLetters {
     env: Env,

@@ -12,7 +12,6 @@ use super::DeadLetter;
 /// Beyond this many groups, those without waiting dead letters are forgotten.
 const GROUPS_MAX: usize = 1_000;
 
-/// The dead letters of one group.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DeadLetterCounts {
     pub written: u64,

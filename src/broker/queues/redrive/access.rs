@@ -71,7 +71,6 @@ pub trait Access {
     ) -> impl Future<Output = Result<(), Self::Error>>;
 }
 
-/// The dead-letter topic of a group.
 #[derive(Clone, Debug)]
 pub struct DeadLetterTopic {
     pub group: String,

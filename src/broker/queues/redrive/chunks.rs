@@ -51,7 +51,6 @@ enum Content {
     Other,
 }
 
-/// Records for one topic.
 #[derive(Debug)]
 pub struct Chunk {
     pub topic: String,

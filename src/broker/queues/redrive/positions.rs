@@ -125,13 +125,11 @@ impl Remaining {
         (!cursor.is_empty()).then_some(cursor)
     }
 
-    /// The ranges that are not empty.
     fn ranges(&self) -> Vec<(PartitionIndex, Range<Offset>)> {
         let ranges = self.0.iter().filter(|(_, range)| !range.is_empty());
         ranges.map(|(partition, range)| (*partition, range.clone())).collect()
     }
 
-    /// The first range that is not empty.
     pub(super) fn first(&self) -> Option<(PartitionIndex, Range<Offset>)> {
         let (partition, range) = self.0.iter().find(|(_, range)| !range.is_empty())?;
         Some((*partition, range.clone()))
@@ -159,7 +157,6 @@ impl Remaining {
     }
 }
 
-/// Parses `partition:start-end`.
 fn parse_cursor_entry(text: &str) -> Option<(PartitionIndex, Range<Offset>)> {
     let (partition, range) = text.split_once(':')?;
     let (start, end) = range.split_once('-')?;

@@ -14,7 +14,6 @@ use super::{Access, Content, DeadLetterTopic, Filter, Letter, Location, Read, Re
 /// Filters are applied to a larger dead letter on the blocking pool.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// The reading of one operation.
 pub(super) struct Scan<'a, A> {
     pub(super) access: &'a mut A,
     pub(super) of: &'a DeadLetterTopic,

@@ -24,7 +24,6 @@ pub enum ShareRequestError {
     NoMemory,
 }
 
-/// The failure of the fetch or of the acknowledgements of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SharePartitionError {
     #[error("This server does not host this topic ID.")]

@@ -29,7 +29,6 @@ pub(super) struct Group {
     settings: Mutex<Option<(Weak<Image>, Arc<GroupSettings>)>>,
 }
 
-/// The effective settings of a group.
 #[derive(Debug)]
 pub(super) struct GroupSettings {
     pub(super) configured: ShareSettings,

@@ -69,7 +69,6 @@ struct Guarded {
     attachments: usize,
     /// When to unload the share-partition; `None` while it has attachments.
     idle_at: Option<Duration>,
-    /// When the task's timer fires.
     timer_at: Option<Duration>,
     memory: BytePermit,
 }

@@ -18,7 +18,6 @@ use super::{
     TopicIdPartition,
 };
 
-/// The session epochs that open and close a session.
 const INITIAL_EPOCH: i32 = 0;
 pub(super) const FINAL_EPOCH: i32 = -1;
 

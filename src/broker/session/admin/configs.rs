@@ -82,7 +82,6 @@ impl Session {
         results.collect()
     }
 
-    /// The result for a change that is malformed or denied.
     fn reject_change(
         &self,
         change: &ResourceChange,

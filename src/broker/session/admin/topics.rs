@@ -24,7 +24,6 @@ pub struct TopicChanges<Outcome, Item = String> {
     pub denied: Vec<Item>,
 }
 
-/// The outcome of adding partitions to one topic.
 #[derive(Debug)]
 pub struct TopicGrowth {
     pub name: String,

@@ -39,7 +39,6 @@ pub enum ShareOffsetError {
     NoOffsets,
 }
 
-/// The position of a share group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareOffset {
     /// `None` until the first fetch or a reset has chosen it.

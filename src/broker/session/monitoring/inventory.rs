@@ -39,7 +39,6 @@ enum Source {
 
 type Summaries = HashMap<(TopicId, PartitionIndex), LogSummary>;
 
-/// The result of [`Session::logs_for_describe`].
 #[derive(Debug)]
 pub struct DescribableLogs {
     session: Session,
@@ -57,7 +56,6 @@ pub enum Sizes {
 }
 
 impl Session {
-    /// Whether an authorizer is configured.
     pub fn enforces_acls(&self) -> bool {
         self.subject().is_some()
     }

@@ -16,7 +16,6 @@ pub struct ClusterStats {
     pub replay_bytes: i64,
 }
 
-/// A registered broker.
 #[derive(Debug)]
 pub struct MemberStats {
     pub id: BrokerId,

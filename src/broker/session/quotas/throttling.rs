@@ -19,7 +19,6 @@ use crate::quotas::{Client, ConnectionVerdict, Quotas};
 use crate::session::{Session, SessionFactory};
 use crate::{BoxFuture, Fetch, SessionFetched, Step};
 
-/// The usage of one request.
 #[derive(Debug)]
 pub(crate) struct Meter {
     client: Client,
@@ -30,7 +29,6 @@ pub(crate) struct Meter {
     throttle_time: Mutex<Duration>,
 }
 
-/// The throttling state of a session.
 #[derive(Debug, Default)]
 pub(crate) struct Throttling {
     /// The principal's name, shared by the session's meters.

@@ -32,7 +32,6 @@ pub(crate) trait Operation: Wire + Clone + Send + Sync + 'static {
     /// See [`PeerRequest::KEY`].
     const KEY: i16;
 
-    /// The arguments for one partition.
     type Part: Wire + Clone + Send + Sync + 'static;
     type Outcome: WireStruct + Send + 'static;
 
@@ -83,7 +82,6 @@ pub(crate) type Parts<O> = Vec<(Located, <O as Operation>::Part)>;
 pub(crate) type Served<O> = Vec<Option<<O as Operation>::Outcome>>;
 pub(super) type Routed<O> = Vec<Result<<O as Operation>::Outcome, Unserved>>;
 
-/// The request to one leader.
 #[derive(Debug)]
 pub(crate) struct LeaderRequest<O: Operation> {
     operation: O,

@@ -161,7 +161,6 @@ fn ineffective(
 
 type Planned = Result<Vec<ConfigChange>, AlterConfigError>;
 
-/// A resource and the metadata changes that it needs.
 pub(super) struct PlannedChange {
     pub(super) resource: ResourceName,
     pub(super) result: Planned,

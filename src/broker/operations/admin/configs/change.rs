@@ -16,14 +16,12 @@ pub struct AlterConfigs {
     pub mode: Mode,
 }
 
-/// The change to one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChange {
     pub resource: ResourceName,
     pub change: KeyChange,
 }
 
-/// How the keys of a resource change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyChange {
     /// Changes these keys and keeps the others (IncrementalAlterConfigs).
@@ -46,7 +44,6 @@ impl KeyChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
     Set(Option<String>),
-    /// Removes the override.
     Delete,
     /// Adds these entries to a list.
     Append(Option<String>),
@@ -55,7 +52,6 @@ pub enum ConfigOperation {
     Unknown(i8),
 }
 
-/// The outcome for one resource.
 #[derive(Debug)]
 pub struct AlterConfigOutcome {
     pub resource: ResourceName,

@@ -11,7 +11,6 @@ use highwater_types::{BrokerId, InvalidTopicName, TopicName};
 use super::{BrokerConfigs, NotThisBroker, ResourceName, ResourceType, broker_resource};
 use crate::admin::Admin;
 
-/// A resource and the keys to describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceToDescribe {
     pub resource: ResourceName,

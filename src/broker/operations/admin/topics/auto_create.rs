@@ -17,7 +17,6 @@ use super::TopicSpec;
 use super::create::{CreateTopicError, CreateTopicOutcome};
 use crate::admin::Admin;
 
-/// A topic that could not be created automatically.
 #[derive(Debug)]
 pub struct NotCreated {
     pub name: String,
@@ -107,11 +106,9 @@ fn not_created(CreateTopicOutcome { name, result }: CreateTopicOutcome) -> Optio
 /// A topic that stores coordinator state (Kafka's `Topic.INTERNAL_TOPICS`).
 struct InternalTopic {
     name: &'static str,
-    /// The broker config that sets its number of partitions.
+    /// This field and the next two are names of broker configs.
     partitions: &'static str,
-    /// The broker config that sets its replication factor.
     replication_factor: &'static str,
-    /// The broker config that sets its segment size.
     segment_bytes: &'static str,
     configs: &'static [(&'static str, &'static str)],
 }

@@ -64,7 +64,6 @@ pub struct CreatedTopic {
     pub overrides: Overrides,
 }
 
-/// The outcome for one topic.
 #[derive(Debug)]
 pub struct CreateTopicOutcome {
     pub name: String,
@@ -220,7 +219,6 @@ fn outcomes(
     outcomes.collect()
 }
 
-/// The inputs against which new topics are validated.
 #[derive(Debug)]
 pub(super) struct CreationRules<'a> {
     partitions: i32,
@@ -248,7 +246,6 @@ impl<'a> CreationRules<'a> {
     }
 }
 
-/// A requested topic and the result of validating it.
 #[derive(Debug)]
 pub(super) struct TopicPlan {
     pub(super) name: String,
@@ -347,7 +344,6 @@ fn plan_one(
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }
 
-/// Collects the config overrides of a topic, rejecting null values.
 fn overrides(configs: &[(String, Option<String>)]) -> Result<Overrides, CreateTopicError> {
     let nulls: Vec<&str> =
         configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();

@@ -15,7 +15,6 @@ pub struct CreatePartitions {
     pub mode: Mode,
 }
 
-/// A topic and its requested partition count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewPartitions {
     pub name: String,
@@ -25,7 +24,6 @@ pub struct NewPartitions {
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// The outcome for one topic.
 #[derive(Debug)]
 pub struct CreatePartitionsOutcome {
     pub name: String,
@@ -110,7 +108,6 @@ impl Admin {
     }
 }
 
-/// Partitions to add to a topic.
 #[derive(Debug)]
 pub(super) struct PlannedPartitions {
     topic: TopicId,

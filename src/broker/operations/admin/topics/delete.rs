@@ -19,7 +19,6 @@ pub struct TopicToDelete {
     pub id: TopicId,
 }
 
-/// The outcome for one topic.
 #[derive(Debug)]
 pub struct DeleteTopicOutcome {
     pub name: Option<String>,
@@ -147,7 +146,6 @@ fn outcome(
 struct Duplicates {
     names: HashSet<String>,
     ids: HashSet<TopicId>,
-    /// Topics that are listed both by name and by id.
     by_name_and_id: HashSet<TopicId>,
 }
 

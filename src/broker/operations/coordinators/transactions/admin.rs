@@ -18,7 +18,6 @@ pub struct WriteMarker {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// Why the producers of a partition cannot be described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DescribeProducersError {
     /// UNKNOWN_TOPIC_OR_PARTITION.

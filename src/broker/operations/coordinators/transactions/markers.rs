@@ -39,7 +39,6 @@ pub enum WriteMarkerError {
     Open(#[from] OpenPartitionError),
     #[error(transparent)]
     Append(#[from] PartitionAppendError),
-    /// The group coordinator's shard rejected the marker.
     #[error(transparent)]
     Refused(#[from] MarkerError),
     /// NOT_LEADER_OR_FOLLOWER: the call to the group coordinator's shard failed.
@@ -130,9 +129,7 @@ struct MarkerAppend {
     need: SyncNeed,
 }
 
-/// The progress of one partition's marker.
 enum MarkerWrite {
-    /// The result is known.
     Done(Result<(), WriteMarkerError>),
     /// The marker is appended, and the log must be synced up to this offset.
     Appended(Arc<Partition>, Offset),

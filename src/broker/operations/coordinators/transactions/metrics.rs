@@ -20,7 +20,6 @@ const LATE_BUFFER_MS: i64 = 5 * 60 * 1000;
 pub struct OpenTransactions {
     /// The transactions, in no particular order.
     pub transactions: Vec<TransactionOverview>,
-    /// The number of shards that responded.
     pub shards_active: usize,
     /// The number of shards whose log is unusable.
     pub shards_failed: usize,

@@ -52,7 +52,6 @@ impl Coordinated for TransactionShard {
     }
 }
 
-/// Creates the transaction coordinator.
 pub(crate) fn start(
     parts: CoordinatorParts,
     settings: Arc<TransactionSettings>,

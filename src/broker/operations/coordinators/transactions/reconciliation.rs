@@ -110,7 +110,6 @@ impl Reconciler {
         }
     }
 
-    /// Returns the transactions that remain unresolved.
     async fn reconcile(&self, due: Vec<Unresolved>) -> Vec<Unresolved> {
         let with_state = |unresolved: Unresolved| (unresolved.still_open(), unresolved);
         let due: Vec<_> = off_thread(move || due.into_iter().map(with_state).collect()).await;

@@ -18,7 +18,6 @@ use super::sessions::{
 use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, purgatory_of, read};
 use crate::data::DataPlane;
 
-/// The response to a fetch within a session.
 #[derive(Debug)]
 pub struct SessionFetched {
     /// 0 if there is no session.

@@ -59,7 +59,6 @@ pub struct Fetch {
     pub partitions: Vec<FetchPartition>,
 }
 
-/// The request for one partition.
 #[derive(Clone, Debug)]
 pub struct FetchPartition {
     pub partition: Lookup,
@@ -71,7 +70,6 @@ pub struct FetchPartition {
     pub bytes_max: usize,
 }
 
-/// The response for one partition.
 #[derive(Clone, Debug, Default)]
 pub struct Fetched {
     /// The exclusive upper bound for read_uncommitted consumers.

@@ -4,19 +4,15 @@
 use highwater_log::{LogView, ReadLimit};
 use highwater_types::{LeaderEpoch, Offset};
 
-/// Why a partition could not be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
-    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
     /// The offset is below the log start offset or above the log end offset.
     #[error("the offset is out of range")]
     OutOfRange,
-    /// The consumer's leader epoch is older than the broker's.
     #[error("the leader epoch is older than the broker's")]
     FencedLeaderEpoch,
-    /// The consumer's leader epoch is newer than the broker's.
     #[error("the leader epoch is newer than the broker's")]
     UnknownLeaderEpoch,
     /// Another broker leads the partition, or none does.
@@ -25,7 +21,6 @@ pub enum FetchError {
     /// The fetch comes from an unknown replica.
     #[error("this broker holds the only replica")]
     UnknownReplica,
-    /// The log cannot be read.
     #[error("the log cannot be read")]
     Storage,
     /// The read has reached a batch whose header is corrupt.
@@ -42,7 +37,6 @@ pub enum Reader {
     Mirror,
 }
 
-/// A leader epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
@@ -150,7 +144,6 @@ impl FetchBudget {
         })
     }
 
-    /// Records that a partition returned `bytes`.
     pub fn consume(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
         if bytes > 0 {

@@ -20,7 +20,6 @@ use super::{Fetch, FetchPartition, Fetched, FetchedPartitions, Reader};
 /// ten system calls.
 const CACHED_READS_MAX: usize = 16;
 
-/// The sources that a pass may read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadSource {
     /// The tail cache only. Never blocks.
@@ -31,7 +30,6 @@ pub(super) enum ReadSource {
     Files,
 }
 
-/// The result of one pass.
 #[derive(Debug)]
 pub(super) struct ReadAttempt {
     /// The results in request order, up to the first partition that needs files.

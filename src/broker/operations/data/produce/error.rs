@@ -11,28 +11,21 @@ use highwater_types::{BrokerId, TopicPartition};
 /// Why a batch was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum ProduceError {
-    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
-    /// The batch failed validation.
     #[error(transparent)]
     Rejected(#[from] BatchRejection),
-    /// The log could not be opened.
     #[error(transparent)]
     Open(#[from] OpenPartitionError),
-    /// The append failed.
     #[error(transparent)]
     Append(#[from] PartitionAppendError),
-    /// The coordinator did not add the partition to the transaction, or did not verify it.
     #[error("the partition is not part of the transaction: {0}")]
     Transaction(#[from] TransactionError),
     /// The request has transactional batches of several producers, and is rejected as a whole.
     #[error("transactional batches of more than one producer")]
     SeveralProducers,
-    /// The value of `acks` is invalid ([`Acks::Undefined`](super::Acks::Undefined)).
     #[error("acks must be -1, 0 or 1")]
     UndefinedAcks,
-    /// The topic is internal, so only its coordinator may write to it.
     #[error("the topic is internal")]
     InternalTopic,
     /// The batch was appended, but the sync failed.

@@ -22,7 +22,6 @@ const SCHEMAS_MAX: usize = 1_000;
 /// The most lookups of one request: for the targets, for their schemas, and for expired entries.
 const ROUNDS_MAX: usize = 3;
 
-/// The lookups of one request.
 #[derive(Debug, Default)]
 pub(super) struct Lookups(Mutex<State>);
 

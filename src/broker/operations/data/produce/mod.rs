@@ -82,7 +82,6 @@ pub struct Produce {
     pub batches: Vec<ProduceBatch>,
 }
 
-/// The transaction to which a request's batches belong.
 #[derive(Clone, Debug)]
 pub struct ProduceTransaction {
     pub id: TransactionalId,
@@ -90,7 +89,6 @@ pub struct ProduceTransaction {
     pub version: TransactionVersion,
 }
 
-/// The batch for one partition.
 #[derive(Debug)]
 pub struct ProduceBatch {
     pub partition: Lookup,
@@ -111,7 +109,6 @@ pub struct ProduceBatch {
 }
 
 impl ProduceBatch {
-    /// Wraps the records as the producer sent them.
     pub fn new(partition: Lookup, records: Bytes) -> Self {
         Self {
             partition,
@@ -157,7 +154,6 @@ impl ProduceBatch {
 pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
-    /// Validates batches and appends them to their partitions.
     pub fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         self.produce_with(request, WhileMoving::Wait)
     }
@@ -294,7 +290,6 @@ impl DataPlane {
 /// A request that has run on an async thread for this long continues on the blocking pool.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// The clock is read once per this many batches of a request.
 const BATCHES_PER_CLOCK_READ: usize = 16;
 
 /// Counts the invalid records that a response lists. A compressed batch of a few hundred bytes can
@@ -320,7 +315,7 @@ impl ListedRecordErrors {
     }
 }
 
-/// The clock readings at the start of a request.
+/// At the start of a request.
 #[derive(Clone, Copy, Debug)]
 struct Now {
     wall: Timestamp,

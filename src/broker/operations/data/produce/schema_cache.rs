@@ -55,7 +55,6 @@ wire_structs! {
         subject: Option<String>,
     }
 
-    /// Like [`LookUpSchemas`].
     struct LookUpGuids {
         keys: Vec<GuidKey>,
     }

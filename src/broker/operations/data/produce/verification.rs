@@ -24,7 +24,6 @@ use crate::data::DataPlane;
 /// Once is normal when a producer starts its next transaction immediately.
 const INVALIDATIONS_MAX: usize = 3;
 
-/// A producer and the transaction in which it writes.
 #[derive(Clone, Debug)]
 struct TransactionalProducer {
     producer: ProducerIdAndEpoch,

@@ -50,7 +50,6 @@ pub struct AcquiredRange {
     pub load_id: i32,
 }
 
-/// The result of one acquisition.
 #[derive(Debug, Default)]
 pub(crate) struct Acquired {
     pub(crate) ranges: Vec<AcquiredRange>,

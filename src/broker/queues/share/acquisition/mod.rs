@@ -182,7 +182,6 @@ impl Acquisitions {
         self.next_deadline().is_none() && self.ranges.totals().archiving == 0
     }
 
-    /// Returns an estimate of the heap memory in use.
     pub(super) fn memory_bytes(&self) -> usize {
         self.ranges.memory_bytes() + self.accepted.memory_bytes() + self.reason_bytes
     }

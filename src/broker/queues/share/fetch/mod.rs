@@ -39,7 +39,6 @@ pub struct ShareFetchLimits {
     pub mode: AcquireMode,
 }
 
-/// The result of a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Done,

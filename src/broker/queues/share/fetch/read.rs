@@ -28,7 +28,6 @@ const READS_MAX: usize = 8;
 /// The most reads of files in one pass. Each takes about ten system calls.
 const FILE_READS_MAX: usize = 16;
 
-/// The sources that a pass may read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// The tail cache and the page cache. Never blocks.

@@ -31,7 +31,6 @@ use self::cache::SessionCache;
 use self::session::FetchSession;
 use super::plan::Reader;
 
-/// The session id that means "no session".
 pub const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -56,7 +55,6 @@ pub struct SessionPartition {
     pub partition: PartitionIndex,
 }
 
-/// A client's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchParams {
     pub offset: Offset,
@@ -64,7 +62,6 @@ pub struct PartitionFetchParams {
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the last record that the client fetched, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// The size limit for this partition.
     pub bytes_max: i32,
 }
 
@@ -149,7 +146,6 @@ pub trait PartitionReads {
     fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch>;
 }
 
-/// The fetch session cache of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
     cache: SessionCache,
@@ -158,7 +154,6 @@ pub struct FetchSessions {
     reads: Arc<ByteBudget>,
 }
 
-/// A fetch in progress, with its session.
 #[derive(Debug)]
 pub struct SessionFetch {
     /// The partitions to read, in order.
@@ -207,7 +202,6 @@ pub struct SessionResponse {
     pub included: Included,
 }
 
-/// The partitions included in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Included {
     All,
