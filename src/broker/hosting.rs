@@ -1,13 +1,21 @@
 //! The methods of [`Broker`] for the code that runs it: `app`, the Kafka listener and test brokers.
 //! They act for no client, so they need no session.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker_operations::admin::Admin;
+use highwater_broker_partitions::partition::Partition;
+use highwater_coordinator::groups::GroupShard;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
+use highwater_log::tiering::LogOwner;
+use highwater_log::{BatchQuery, Isolation, ReadLimit};
+use highwater_types::{BrokerId, Offset, PartitionIndex};
 
-use crate::{BoxFuture, Broker, OpenTransactions};
+use crate::{BoxFuture, Broker, GroupLag, OpenTransactions, PartitionLag, SharePartitionLag};
+
+const READ_BYTES: usize = 1 << 20;
 
 impl Broker {
     pub fn admin(&self) -> &Admin {
@@ -66,5 +74,84 @@ impl Broker {
 
     pub fn stop_transactions(&self) {
         self.coordinators.stop_transactions()
+    }
+}
+
+/// A log whose active segment was sealed at `end`, so that it can be compacted.
+#[derive(Clone, Debug)]
+pub struct SealedLog {
+    partition: Arc<Partition>,
+    end: Offset,
+}
+
+/// What the controls of a test broker need.
+impl Broker {
+    /// Returns `None` until `__consumer_offsets` exists.
+    pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
+        self.coordinators.locate::<GroupShard>(group).map(|(broker, _)| broker)
+    }
+
+    /// Returns `None` unless this broker coordinates such a group. The start offsets of a share
+    /// group stand for committed ones.
+    pub async fn find_group(&self, group: &str) -> Option<GroupLag> {
+        let (mut found, share) = self.coordinators.lag_of(group).await?;
+        let started = share.into_iter().flat_map(|share| share.partitions).filter_map(|entry| {
+            let SharePartitionLag { partition, start_offset, lag } = entry;
+            Some(PartitionLag { partition, committed: start_offset?, lag, waiting_since: None })
+        });
+        found.partitions.extend(started);
+        Some(found)
+    }
+
+    /// True if a partition that this broker leads has a record from `from` on, other than those of
+    /// aborted transactions. Blocks.
+    pub fn has_records(
+        &self,
+        topic: &str,
+        index: PartitionIndex,
+        from: Offset,
+    ) -> io::Result<bool> {
+        let Some(partition) = self.find_log(topic, index)? else { return Ok(false) };
+        let view = partition.offsets().view;
+        let limit = ReadLimit { end: view.log_end, bytes_max: READ_BYTES, first_batch_whole: true };
+        let isolation = Isolation::ReadCommitted;
+        let mut from = from.max(view.log_start);
+        while from < view.log_end {
+            let query = BatchQuery { from, offsets_max: i64::from(i32::MAX), limit, isolation };
+            let read = view.read_batches(query).map_err(io::Error::other)?;
+            if read.batches.iter().any(|batch| !batch.is_skipped) {
+                return Ok(true);
+            }
+            from = read.offsets.end.max(from.plus(1));
+        }
+        Ok(false)
+    }
+
+    /// Returns `None` for a partition without a log. Blocks.
+    pub fn seal_log(&self, topic: &str, index: PartitionIndex) -> io::Result<Option<SealedLog>> {
+        let Some(partition) = self.find_log(topic, index)? else { return Ok(None) };
+        let now = self.env.clock.wall();
+        let rolled =
+            partition.with_log(|log| log.seal_active_segment(now).map(|()| log.view().log_end));
+        let end = rolled.ok_or_else(|| io::Error::other("the partition is offline"))??;
+        partition.queue_sync();
+        Ok(Some(SealedLog { partition, end }))
+    }
+
+    /// Blocks.
+    pub fn compact(&self, log: &SealedLog) -> io::Result<()> {
+        self.background.cleaner.clean_now(&log.partition).map_err(io::Error::other)
+    }
+
+    fn find_log(&self, topic: &str, index: PartitionIndex) -> io::Result<Option<Arc<Partition>>> {
+        self.partitions.find_by_name(topic, index).open_existing().map_err(io::Error::other)
+    }
+}
+
+impl SealedLog {
+    /// The cleaner takes only segments that are synced, and in a tiered log also uploaded.
+    pub fn is_cleanable(&self) -> bool {
+        let tiered_end = self.partition.offsets().view.tiered_end();
+        self.partition.synced_offset() >= self.end && tiered_end.is_none_or(|end| end >= self.end)
     }
 }

@@ -3,30 +3,25 @@
 //! session takes and returns, so a front end depends on none of those crates.
 //!
 //! - `session`: the boundary through which every front end calls the broker.
-//! - `quotas`, `response_memory`, `revocations`, `bootstrap_loops`: what sessions keep track of.
+//! - `quotas`, `response_memory`: what sessions keep track of.
 //! - `activity`: the connections of clients, and the history of the load.
 //! - `lifecycle`, `hosting`: startup and shutdown, and the methods for the code that runs a broker.
 //! - `peer_routes`: the handlers of requests from other brokers.
-//! - `controls`: what only a test broker is asked to do.
-//! - `mirror_link`, `mirror`: how the broker reaches a mirror, and what a mirror may do to it.
+//! - `mirror`: what a mirror may do to the broker.
 //! - `key_placement`: chooses the partition of a key that a person produces.
 //! - `recall`: makes a tiered topic local again.
 
 #![deny(unsafe_code)]
 
 pub mod activity;
-mod bootstrap_loops;
-mod controls;
 mod hosting;
 pub mod key_placement;
 mod lifecycle;
 pub mod mirror;
-mod mirror_link;
 mod peer_routes;
 mod quotas;
 mod recall;
 mod response_memory;
-mod revocations;
 pub mod session;
 #[cfg(test)]
 mod tests;
@@ -93,7 +88,7 @@ use highwater_security::tls::TlsListeners;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-pub use self::controls::SealedLog;
+pub use self::hosting::SealedLog;
 pub use self::lifecycle::{CloseError, Joining, OpenBroker, displaced_logs};
 pub use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
 pub use self::recall::Recall;
@@ -139,8 +134,9 @@ pub struct Broker {
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
     /// `None` if logins outlive their credentials.
-    revocations: Option<Arc<revocations::Revocations>>,
-    bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
+    revocations: Option<Arc<session::Revocations>>,
+    bootstrap_loops: Mutex<session::BootstrapLoops>,
+    idle_connections: session::IdleConnections,
     pub data_plane: Arc<DataPlane>,
     pub coordinators: Arc<Coordinators>,
     dead_letters: Arc<DeadLetters>,
@@ -153,7 +149,7 @@ pub struct Broker {
     /// Set when the gateway starts.
     gateway_metrics: OnceLock<Arc<GatewayMetrics>>,
     /// Set before the listeners accept connections, if there is a mirror.
-    mirror: OnceLock<mirror_link::AttachedMirror>,
+    mirror: OnceLock<session::AttachedMirror>,
 }
 
 highwater_env::thread_safe! { Broker {
@@ -161,5 +157,5 @@ highwater_env::thread_safe! { Broker {
     health, admin, admin_permits, partitions, moves, shutdown, tls, sasl, router,
     quotas, telemetry, tokens, bootstrap_loops, data_plane, coordinators, dead_letters,
     share_delivery, background, sync_threads, persistence, member, schedules, gateway_metrics,
-    activity, mirror, revocations,
+    activity, mirror, revocations, idle_connections,
 }}

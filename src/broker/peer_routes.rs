@@ -7,7 +7,7 @@
 //! | 200 to 299 | schedules, dead letters and schemas |
 //! | 300 to 399 | the gateway |
 //! | 400 to 499 | administration |
-//! | 500 to 599 | hand-overs, stand-ins and balancing, whose routes `clustering` adds |
+//! | 500 to 599 | hand-overs, stand-ins and balancing, whose routes `broker/cluster` adds |
 
 use std::sync::Arc;
 

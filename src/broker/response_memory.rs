@@ -15,8 +15,6 @@ use highwater_env::{ByteBudget, BytePermit, Clock, Pool};
 use highwater_observe::LogInterval;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::*;
-
 /// One response may use at most this fraction (1/n) of the whole budget.
 const RESPONSE_SHARE: usize = 2;
 
@@ -118,6 +116,8 @@ impl ResponsePermit {
 #[cfg(test)]
 mod tests {
     use highwater_env::SystemClock;
+
+    use super::*;
 
     fn memory_of(budget: Arc<ByteBudget>) -> Arc<ResponseMemory> {
         ResponseMemory::new(budget, None, Arc::new(SystemClock::default()))

@@ -11,7 +11,6 @@ const CHECKED: &[&str] = &["src/broker/", "src/kafka/", "src/monitoring/", "src/
 /// The seams, what wires them together, and what exists only in a cluster.
 const CLUSTER_CODE: &[&str] = &[
     "src/broker/cluster/",
-    "src/broker/lifecycle/joining.rs",
     "src/broker/lifecycle/startup.rs",
     "src/broker/partitions/deployment.rs",
     "src/broker/peers/",

@@ -6,12 +6,17 @@
 //!   it has the log of another topic id. The other copy becomes a stray.
 //! - If the metadata names a different log directory than the one that holds the partition, the
 //!   metadata is updated (Kafka's `ReplicaManager.maybeUpdateTopicAssignment`).
+//! - An entry of a checkpoint or manifest without a directory is either left over from a deleted
+//!   topic or evidence of a lost log.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_broker_partitions::background::moves::Move;
 use highwater_broker_partitions::events::DirectoryEventHandler;
-use highwater_broker_partitions::log_dir::{DirectoryFailures, FailedDirectory, LogDir};
+use highwater_broker_partitions::log_dir::{
+    CHECKPOINTS, DirectoryFailures, FailedDirectory, LogDir,
+};
 use highwater_broker_partitions::registry::Placement;
 use highwater_broker_partitions::registry::lost_directories::is_lost;
 use highwater_broker_partitions::registry::stray::{
@@ -20,14 +25,15 @@ use highwater_broker_partitions::registry::stray::{
 use highwater_broker_partitions::scheduler::{Job, Scheduler};
 use highwater_broker_partitions::sync::{SyncQueues, SyncThreads};
 use highwater_env::{Env, Pool};
-use highwater_log::is_log_of;
+use highwater_log::{is_log_of, topic_id_in};
 use highwater_metadata::{DirectoryAssignment, Image};
 use highwater_observe::{error, info, warn};
 use highwater_storage::journal::JournalSettings;
-use highwater_storage::{LastShutdown, LogDirectory, OpenDirectoryError};
-use highwater_types::{BrokerId, TopicId, TopicPartition};
+use highwater_storage::{
+    LastShutdown, LogDirectory, OpenDirectoryError, deleted_name, deleted_stem,
+};
+use highwater_types::{BrokerId, TopicId, TopicPartition, Uuid};
 
-use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
 use super::displaced_logs::{UsableDirectory, reject_displaced_logs, report_given_up};
 use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
@@ -261,4 +267,97 @@ fn known_partitions(
         warn!(directory = %directory.path().display(), %error, "failed to sync the renames of stray partition directories; after a crash, the next startup repeats them");
     }
     known
+}
+
+/// Discards the entries of a deleted topic, which the first release kept until its next periodic
+/// checkpoint. They are recognized by the topic's `-delete` directory, which is kept for about as
+/// long. If an entry did belong to the new topic, its log is recovered and cleaned from the
+/// beginning, and may serve deleted records again; trusting a wrong entry would lose records.
+/// Blocks.
+fn discard_inherited(
+    directory: &Arc<LogDir>,
+    being_deleted: &[String],
+    stored_partitions: &[TopicPartition],
+    image: &Image,
+) {
+    if being_deleted.is_empty() {
+        return;
+    }
+    let files = directory.env().files.as_ref();
+    let mut deleted: HashMap<&str, Vec<TopicId>> = HashMap::new();
+    for name in being_deleted {
+        let id = topic_id_in(files, &directory.path().join(name)).ok().flatten();
+        deleted.entry(deleted_stem(name)).or_default().extend(id);
+    }
+    let stored_partitions: BTreeSet<_> = stored_partitions.iter().collect();
+    for name in checkpointed(directory) {
+        let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+        let ids = deleted.get(deleted_stem(&deleted_name(name, Uuid::ZERO)));
+        let has_predecessor = ids.is_some_and(|ids| ids.iter().any(|id| *id != topic.id));
+        // A clean shutdown wrote current entries for every log in use.
+        let is_current = directory.manifest().topic_of(name) == Some(topic.id)
+            || (stored_partitions.contains(name) && !directory.needs_recovery());
+        if has_predecessor && !is_current {
+            warn!(partition = %name, "discarding checkpoint entries that may belong to a deleted topic of the same name");
+            directory.discard_entries(name);
+        }
+    }
+}
+
+/// Adds the partitions that had a log but have no directory to `found`, and returns them. They will
+/// fail to open, and keep their checkpoint entries.
+fn add_absent(
+    directories: &[Arc<LogDir>],
+    found: &mut PartitionLocations,
+    image: &Image,
+    node: BrokerId,
+) -> Vec<TopicPartition> {
+    let mut absent = Vec::new();
+    for directory in directories {
+        let mut recorded = directory.manifest().entries();
+        // Of a new log, only the journal may be left.
+        let held = directory.held_logs().iter().filter_map(|&(id, partition)| {
+            Some((TopicPartition { topic: image.topic_by_id(id)?.name.clone(), partition }, id))
+        });
+        recorded.extend(held);
+        for name in recorded.keys().chain(checkpointed(directory)) {
+            if found.contains_key(name) {
+                continue;
+            }
+            let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+            let Some(state) = topic.partition(name.partition) else { continue };
+            // An unfinished move leaves checkpoint entries, but no manifest entry, in its target.
+            if !recorded.contains_key(name)
+                && directories.iter().any(|directory| directory.manifest().topic_of(name).is_some())
+            {
+                continue;
+            }
+            // If the metadata names an unavailable log directory, the log may be there.
+            let location = match state.directory_of(node) {
+                Some(id) => directories.iter().find(|directory| directory.id() == id),
+                None => Some(directory),
+            };
+            let had_log = directory.had_log(name, topic.id)
+                || directory.has_held_batches(topic.id, name.partition);
+            if had_log && let Some(location) = location {
+                found.insert(name.clone(), Arc::clone(location));
+                absent.push(name.clone());
+            }
+        }
+    }
+    absent
+}
+
+/// Discards the checkpoint entries of partitions that are not in this log directory.
+fn discard_orphans(directory: &Arc<LogDir>, found: &PartitionLocations) {
+    for name in checkpointed(directory) {
+        if !found.get(name).is_some_and(|location| Arc::ptr_eq(location, directory)) {
+            directory.discard_entries(name);
+        }
+    }
+}
+
+/// Returns the partitions that have an entry in any checkpoint read at startup.
+fn checkpointed(directory: &LogDir) -> BTreeSet<&TopicPartition> {
+    CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_startup(*kind).keys()).collect()
 }

@@ -1,17 +1,15 @@
 //! Startup and shutdown.
 //!
-//! - `startup` builds the broker's components and starts the background work.
+//! - `startup` builds the broker's components, starts the background work, and joins a cluster.
 //! - `discovery` matches the partition directories on disk with the metadata, helped by
-//!   `checkpoint_entries` and by `future_logs`, which handles interrupted moves.
+//!   `displaced_logs` and by `future_logs`, which handles interrupted moves.
 //! - `recovery` opens the logs in the background after an unclean shutdown.
-//! - `joining` starts a broker of a cluster, and `migration` turns a single node into one.
+//! - `migration` turns a single node into a broker of a cluster.
 //! - `shutdown` syncs and closes everything, and marks the shutdown as clean.
 
-mod checkpoint_entries;
 mod discovery;
 pub mod displaced_logs;
 mod future_logs;
-mod joining;
 mod migration;
 mod recovery;
 mod shutdown;
@@ -28,8 +26,8 @@ use highwater_observe::{Health, Metrics};
 use highwater_storage::LogDirectory;
 use highwater_types::TopicPartition;
 
-pub use self::joining::Joining;
 pub use self::shutdown::CloseError;
+pub use self::startup::Joining;
 
 #[derive(Debug)]
 pub struct OpenBroker {

@@ -1,7 +1,10 @@
 //! Builds the broker from its components and starts its background work.
 
+use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use highwater_broker_cluster::{Member, Wal};
 use highwater_broker_operations::admin::Admin;
 use highwater_broker_operations::admin::topics::check_letter_case;
 use highwater_broker_operations::coordinators::Coordinators;
@@ -18,15 +21,17 @@ use highwater_broker_partitions::persistence::Persistence;
 use highwater_broker_partitions::registry::{NewRegistry, PartitionRegistry, Placement};
 use highwater_broker_partitions::scheduler::Scheduler;
 use highwater_broker_partitions::sync::SyncThreads;
-use highwater_broker_peers::Peers;
 use highwater_broker_peers::router::Router;
+use highwater_broker_peers::{PeerListener, Peers};
 use highwater_broker_queues::dead_letters::DeadLetters;
 use highwater_broker_queues::share::ShareDelivery;
 use highwater_broker_schedules::Schedules;
 use highwater_config::Layers;
 use highwater_coordinator::runtime::StateMemory;
+use highwater_env::Pool;
 use highwater_log::{LogStartCheckpoint, TailPool};
 use highwater_metadata::Image;
+use highwater_metadata::etcd::Incarnation;
 use highwater_metadata::tokens::TokenStore;
 use highwater_observe::{error, info};
 use highwater_security::acl::Authorizer;
@@ -43,7 +48,7 @@ use crate::activity::Activity;
 use crate::peer_routes::routes;
 use crate::quotas::Quotas;
 use crate::response_memory::ResponseMemory;
-use crate::revocations::Revocations;
+use crate::session::Revocations;
 use crate::{ADMIN_REQUESTS_MAX, Broker};
 
 /// A broker, the services of its components, and the moves that the previous run left unfinished.
@@ -84,7 +89,7 @@ impl Broker {
         Ok(Self::open_with_interrupted_moves(args, store, None)?.0)
     }
 
-    pub(crate) fn open_with_interrupted_moves(
+    fn open_with_interrupted_moves(
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
         cluster: Option<(Arc<dyn Persistence>, Arc<Peers>)>,
@@ -148,7 +153,7 @@ impl Broker {
             telemetry: Telemetry::new(&context),
             activity: Activity::configured(&context),
             tokens: TokenStore::configured(&context.env, &context.settings, &context.metadata),
-            revocations: Revocations::configured(&context),
+            revocations: Revocations::configured(&context.settings, &context.metadata),
             env: context.env,
             settings: context.settings,
             dynamic_config: context.dynamic_config,
@@ -161,6 +166,7 @@ impl Broker {
             admin,
             schedules,
             bootstrap_loops: Mutex::default(),
+            idle_connections: Default::default(),
             admin_permits: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
             coordinator_memory,
             coordinators,
@@ -255,5 +261,68 @@ fn new_context(
         health,
         shutdown,
         persistence,
+    }
+}
+
+/// What a broker needs to join a cluster, besides its directory and the shared metadata.
+#[derive(Debug)]
+pub struct Joining {
+    pub incarnation: Arc<Incarnation>,
+    pub storage: Arc<RemoteStorage>,
+    pub peers: PeerListener,
+}
+
+/// A broker of a cluster starts on an empty directory. On a single node, the other methods here do
+/// nothing.
+impl Broker {
+    /// As [`Broker::open`]. Returns once the broker is registered, and has adopted the partitions
+    /// that were waiting for it.
+    pub fn open_in_cluster(
+        args: OpenBroker,
+        Joining { incarnation, storage, peers }: Joining,
+    ) -> Result<Arc<Self>, OpenDirectoryError> {
+        let path = args.settings.metadata_log_dir.clone();
+        let store = Arc::clone(&storage.store);
+        let memory = args.budget.pool(Pool::Journal);
+        let peers = Peers::new(peers, Arc::clone(&incarnation), &args.budget);
+        let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
+        let (broker, context, _) = Self::open_with_interrupted_moves(
+            args,
+            Some(Arc::clone(&storage)),
+            Some((Arc::clone(&wal) as _, peers)),
+        )?;
+        let member = broker.member.get_or_init(|| Member::new(&context, wal));
+        if let Err(source) = member.join(&context, &broker.background, &storage, routes(&broker)) {
+            // The directory is a cache, and the cause is already known.
+            let _ = broker.close();
+            return Err(OpenDirectoryError::Io { path, source });
+        }
+        broker.coordinators.start_reconciliation(&context);
+        Ok(broker)
+    }
+
+    /// True if this broker serves the partitions that it should by its image, and no others.
+    pub fn is_settled(&self) -> bool {
+        self.member.get().is_none_or(|member| member.is_settled())
+    }
+
+    /// Lets the other brokers take the partitions before a planned stop.
+    pub async fn prepare_handover(&self) {
+        if let Some(member) = self.member.get() {
+            member.prepare_handover().await;
+        }
+    }
+
+    /// Ends every wait for etcd and the store, and tells neither.
+    pub fn abandon_cluster(&self) {
+        if let Some(member) = self.member.get() {
+            member.abandon();
+        }
+    }
+
+    /// Makes the compactions so far survive a crash. In a cluster, only a summary lists their
+    /// segments. Blocks.
+    pub fn persist_compactions(&self, limit: Duration) -> io::Result<()> {
+        self.member.get().map_or(Ok(()), |member| member.summarize(limit))
     }
 }

@@ -5,14 +5,12 @@
 //!
 //! - This file: topics, configs, leader epochs, producer ids and ACLs.
 //! - `logs`: appends, reads, truncation and the end of open transactions.
-//! - `groups`: the offsets of consumer groups and share groups.
+//! - `coordinators`: the offsets of groups, and local transactions.
 //! - `schedules`: makes the firings of a promoted schedule topic agree with its targets.
-//! - `transactions`: ends local transactions in topics that become read-only.
 
-mod groups;
+mod coordinators;
 mod logs;
 mod schedules;
-mod transactions;
 
 use std::collections::HashSet;
 use std::io;
@@ -29,11 +27,11 @@ use highwater_security::acl::Acl;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, PartitionIndex, TopicId};
 
-pub use self::groups::ShareReset;
+pub use self::coordinators::ShareReset;
 pub use self::logs::{AbortedTransaction, LocalLog};
 use crate::configs::BrokerConfigs;
-use crate::mirror_link::AttachedMirror;
-pub use crate::mirror_link::{
+use crate::session::mirror::AttachedMirror;
+pub use crate::session::mirror::{
     MirrorCall, MirrorLink, MirrorRequest, MirrorResponse, MirroredPartition,
 };
 use crate::session::{Session, SessionFactory, ShareGroupRequestError};

@@ -15,22 +15,19 @@ mod admin;
 mod audit;
 mod bootstrap;
 mod cluster;
+mod controller;
+mod credentials;
 mod data;
+mod gateway;
 mod groups;
 mod metadata;
-mod mirror;
+pub(crate) mod mirror;
 mod monitoring;
-mod propagation;
-mod quorum;
 mod quotas;
-mod reassignment;
 mod remote;
 mod rights;
-mod shards;
 mod telemetry;
-mod tokens;
 mod transactions;
-mod users;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -53,37 +50,39 @@ use tokio::sync::OwnedSemaphorePermit;
 pub use self::acls::{AclError, AclReader};
 pub use self::activity::Reported;
 pub use self::admin::topics::{GrowthError, TopicChanges, TopicGrowth};
+pub(crate) use self::bootstrap::BootstrapLoops;
 pub use self::cluster::{NoLeader, Node, PartitionView, Topology};
+pub use self::controller::{
+    FactorChange, LeaderMoves, MembershipChangeError, QuorumDescription, Reassignment,
+    ReassignmentError, UpdateFeaturesError,
+};
+pub(crate) use self::credentials::Revocations;
+pub use self::credentials::ScramUsers;
 pub use self::data::fetch::FetchOptions;
 pub use self::data::offsets::{OffsetLookup, RecordDeletion};
 pub use self::data::produce::{ProduceOptions, ProduceRequestError};
 pub use self::groups::GroupRequestError;
-use self::groups::empty_partitions::CheckedTopics;
-use self::groups::late_subscription::Presence;
 pub use self::groups::share::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
     ShareOffsetError,
 };
+pub(crate) use self::groups::start_offsets::IdleConnections;
+use self::groups::start_offsets::{CheckedTopics, Presence};
 pub use self::groups::streams::StreamsRequestError;
 pub use self::metadata::{MetadataView, TopicRef};
+pub(crate) use self::mirror::AttachedMirror;
 pub use self::monitoring::inventory::{DescribableLogs, Sizes};
-pub use self::monitoring::members::MemberStats;
-pub use self::monitoring::{BrokerStats, MemoryStats, PartitionStats};
-pub use self::quorum::{MembershipChangeError, QuorumDescription, UpdateFeaturesError};
-pub use self::quotas::StoredQuotas;
-pub use self::quotas::throttling::OverQuota;
-use self::quotas::throttling::{Meter, Throttling};
-pub use self::reassignment::{FactorChange, LeaderMoves, Reassignment, ReassignmentError};
+pub use self::monitoring::{BrokerStats, MemberStats, MemoryStats, PartitionStats};
+use self::quotas::{Meter, Throttling};
+pub use self::quotas::{OverQuota, StoredQuotas};
 pub use self::remote::RemoteConfigError;
-pub(super) use self::remote::add_routes as add_gateway_routes;
+pub(crate) use self::remote::add_routes as add_gateway_routes;
 pub(crate) use self::rights::Screened;
 pub use self::rights::{ApiRights, Denied, as_in_acls, needs_dead_letter_sources};
-pub use self::transactions::two_phase::InitializedProducer;
 pub use self::transactions::{
-    TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,
-    TxnPartitions, TxnRequester,
+    InitializedProducer, TransactionRequestError, TransactionRequestResult, TxnPartition,
+    TxnPartitionError, TxnPartitions, TxnRequester,
 };
-pub use self::users::ScramUsers;
 use crate::activity::ClientConnection;
 use crate::{Broker, ResponseMemory};
 

@@ -18,7 +18,6 @@ mod forwarding;
 mod group_lag;
 mod group_metrics;
 mod groups;
-pub mod idle_connections;
 mod idle_offsets;
 mod offset_rewind;
 mod placement;
@@ -54,7 +53,6 @@ pub use self::forwarding::ShardRetries;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
-use self::idle_connections::IdleConnections;
 use self::offset_rewind::OffsetRewind;
 use self::producer_ids::ProducerIds;
 use self::shards::CoordinatorParts;
@@ -80,7 +78,6 @@ pub struct Coordinators {
     admin: Weak<Admin>,
     groups: Arc<Coordinator<GroupShard>>,
     has_stopped_groups: AtomicBool,
-    pub idle_connections: IdleConnections,
     offset_rewind: watch::Sender<OffsetRewind>,
     streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
@@ -99,7 +96,6 @@ highwater_env::thread_safe! { Coordinators {
     env, settings, metadata, partitions, shutdown, admin, groups, streams_rebalances,
     transactions, transaction_settings, transaction_gate, share_states, queues, marker_writer,
     producer_ids, latest_inits, router, persistence, offset_rewind, has_stopped_groups,
-    idle_connections,
 }}
 
 impl Coordinators {
@@ -132,7 +128,6 @@ impl Coordinators {
                 admin: Arc::downgrade(admin),
                 groups,
                 has_stopped_groups: AtomicBool::new(false),
-                idle_connections: IdleConnections::default(),
                 offset_rewind: watch::Sender::new(OffsetRewind::DONE),
                 streams_rebalances,
                 transactions,

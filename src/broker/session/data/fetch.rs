@@ -14,7 +14,7 @@ use crate::fetch_sessions::{
     TopicFilter,
 };
 use crate::session::{Session, TopicRef};
-use crate::{Fetch, Lookup, Reader, SessionFetched, Step};
+use crate::{Fetch, FetchError, Fetched, Lookup, Reader, SessionFetched, Step};
 
 /// The parts of a fetch request that apply to all of its partitions.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +26,8 @@ pub struct FetchOptions {
     pub reader: Reader,
     pub isolation: Isolation,
 }
+
+type FetchResult = Result<SessionFetched, SessionError>;
 
 impl Session {
     /// Applies `request` to its fetch session, if it has one, and returns the partitions to read.
@@ -52,11 +54,7 @@ impl Session {
 
     /// Reads the partitions that [`Self::begin_fetch`] returned, waiting for data if necessary.
     /// Those that the caller may not read are reported as unknown.
-    pub fn fetch(
-        &self,
-        mut partitions: SessionFetch,
-        options: FetchOptions,
-    ) -> Step<Result<SessionFetched, SessionError>> {
+    pub fn fetch(&self, mut partitions: SessionFetch, options: FetchOptions) -> Step<FetchResult> {
         let broker_max_bytes = usize::try_from(self.broker().settings.fetch_max_bytes).unwrap_or(0);
         let bytes_max = options.max_bytes.min(broker_max_bytes).min(self.fetch_bytes_max());
         let limits = Fetch {
@@ -104,6 +102,33 @@ impl Session {
     fn find_for_read(&self, partition: &SessionPartition) -> Lookup {
         self.find((&partition.topic).into(), partition.partition)
     }
+
+    /// Delays a result that would move a consumer until the leadership is confirmed.
+    fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
+        if !self.broker().persistence.can_be_deposed() {
+            return fetch;
+        }
+        let session = self.clone();
+        match fetch.map(move |fetched| session.confirm_if_reset(fetched)) {
+            Step::Now(step) => step,
+            pending => Step::later(async move { pending.finish().await.finish().await }),
+        }
+    }
+
+    fn confirm_if_reset(&self, mut fetched: FetchResult) -> Step<FetchResult> {
+        let has_reset =
+            fetched.iter().flat_map(|topic| &topic.partitions).any(|(_, result)| is_reset(result));
+        let Some(confirmed) = has_reset.then(|| self.confirm_leadership()).flatten() else {
+            return Step::Now(fetched);
+        };
+        Step::later(async move {
+            if confirmed.await.is_err() {
+                let results = fetched.iter_mut().flat_map(|topic| &mut topic.partitions);
+                results.for_each(|(_, result)| *result = Err(FetchError::NotLeader));
+            }
+            fetched
+        })
+    }
 }
 
 /// Checks the caller's rights whenever a fetch resolves its partitions, which it does again if
@@ -131,4 +156,8 @@ impl<'a> From<&'a SessionTopic> for TopicRef<'a> {
             SessionTopic::Id(id) => Self::Id(*id),
         }
     }
+}
+
+fn is_reset(result: &Result<Fetched, FetchError>) -> bool {
+    matches!(result, Err(FetchError::OutOfRange) | Ok(Fetched { diverging: Some(_), .. }))
 }

@@ -1,8 +1,6 @@
-//! Producing and reading records, and the special topics that they go to.
+//! Producing and reading records, and schedule topics.
 
 pub(super) mod fetch;
 pub(super) mod offsets;
 pub(super) mod produce;
 mod schedules;
-mod schemas;
-mod share_fetch;

@@ -1,20 +1,19 @@
 //! Requests to the group coordinator: membership, committed offsets and group administration.
 
-pub(super) mod empty_partitions;
-pub(super) mod late_subscription;
 pub(super) mod share;
+pub(super) mod start_offsets;
 pub(super) mod streams;
 
 use highwater_broker_operations::coordinators::regex_rights;
 use highwater_coordinator::Request;
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
-use highwater_coordinator::runtime::CallError;
+use highwater_coordinator::runtime::{CallError, Inspected, ShardView};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::BrokerId;
 
 use super::{Denied, MetadataView, Session, audit};
-use crate::{BoxFuture, CoordinatorError, Step};
+use crate::{BoxFuture, Coordinated, CoordinatorError, Step};
 
 /// Why a group request is rejected before it reaches the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +160,25 @@ impl Session {
     /// An estimated upper bound on the memory of `group`, for sizing a response.
     pub fn group_state_bytes(&self, group: &str) -> usize {
         self.broker().coordinators.group_state_bytes(group)
+    }
+
+    /// Folds `visit` over this broker's shards of the coordinator `M`, on the blocking pool. Also
+    /// returns one result per shard, through which the caller can wait until the visited state is
+    /// durable.
+    pub async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
+        &self,
+        initial: A,
+        visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
+    ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
+        let coordinators = &self.broker().coordinators;
+        let shards = coordinators.own_shards::<M>();
+        let (folded, visited) = coordinators.fold_each_of(&shards, initial, visit).await;
+        // Its next coordinator may have been asked before it had the shard.
+        let visited = visited.into_iter().map(|shard| match shard {
+            Err(CallError::GivenUp) if self.leaders_can_move() => Err(CallError::NotAvailable),
+            shard => shard,
+        });
+        (folded, visited.collect())
     }
 }
 

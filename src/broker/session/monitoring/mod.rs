@@ -1,10 +1,8 @@
 //! Health, metrics and statistics. Nothing here opens a log, and ACLs hide nothing.
 
 pub(super) mod inventory;
-mod lag;
-pub(super) mod members;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,7 +13,7 @@ use highwater_observe::{DeliveryMetrics, GatewayMetrics, Health, Metrics, StoreM
 use highwater_security::tls::TlsListener;
 use highwater_storage::backup_series::Series;
 use highwater_storage::journal::JournalStats;
-use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+use highwater_types::{BrokerId, Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::{MetadataView, Session, SessionFactory};
 use crate::cluster::LeaderState;
@@ -67,6 +65,27 @@ pub struct PartitionStats {
     pub last_stable_offset: Offset,
     pub high_watermark: Offset,
     pub size_bytes: u64,
+}
+
+#[derive(Debug)]
+pub struct ClusterStats {
+    /// Sorted by id.
+    pub brokers: Vec<MemberStats>,
+    pub store: String,
+    pub etcd_endpoints: Vec<String>,
+    /// Of this broker's write-ahead log.
+    pub replay_bytes: i64,
+}
+
+#[derive(Debug)]
+pub struct MemberStats {
+    pub id: BrokerId,
+    /// The advertised `host:port` of the caller's listener.
+    pub address: String,
+    pub rack: Option<String>,
+    pub is_fenced: bool,
+    pub is_controller: bool,
+    pub partitions_led: usize,
 }
 
 impl SessionFactory {
@@ -246,5 +265,41 @@ impl Session {
     /// Waits while coordinator shards are loading.
     pub fn open_transactions(&self) -> BoxFuture<OpenTransactions> {
         self.broker().coordinators.open_transactions()
+    }
+
+    /// `None` on a single node. Visits every partition.
+    pub fn cluster_stats(&self) -> Option<ClusterStats> {
+        let broker = self.broker();
+        let storage = broker.partitions.remote_storage()?;
+        if !self.disk_is_cache() {
+            return None;
+        }
+        Some(ClusterStats {
+            brokers: self.member_stats(),
+            store: storage.store.url().to_string(),
+            etcd_endpoints: broker.settings.etcd()?.endpoints,
+            replay_bytes: storage.store.metrics.wal.replay_bytes.get(),
+        })
+    }
+
+    fn member_stats(&self) -> Vec<MemberStats> {
+        let metadata = self.unfiltered_metadata();
+        let mut led = HashMap::<_, usize>::new();
+        for state in metadata.topics().flat_map(|topic| topic.partitions.iter()) {
+            *led.entry(state.leader).or_default() += 1;
+        }
+        let topology = self.topology(&metadata);
+        let controller = metadata.image.controller();
+        let mut nodes = [topology.nodes(), topology.fenced_nodes()].concat();
+        nodes.sort_unstable_by_key(|node| node.id);
+        let stats = nodes.into_iter().map(|node| MemberStats {
+            id: node.id,
+            address: format!("{}:{}", node.host, node.port),
+            rack: node.rack.map(str::to_owned),
+            is_fenced: topology.node(node.id).is_none(),
+            is_controller: controller == Some(node.id),
+            partitions_led: led.get(&node.id).copied().unwrap_or(0),
+        });
+        stats.collect()
     }
 }

@@ -4,22 +4,18 @@
 //! this broker checks the rights and charges the quotas, and the leader only runs the operation.
 //!
 //! - `route`: sends each partition's part of an operation to its leader, and follows a hand-over.
-//! - `produce`, `durability`, `fetch`, `offsets`, `describe`: the operations.
-//! - `producers`: the one operation that is sent on for a Kafka client.
+//! - `produce`, `fetch`, `offsets`, `describe`: the operations. Only the producer state in
+//!   `describe` is also requested for a Kafka client.
 //! - `codes`: their errors on the wire.
 //! - `configs`: the configs of another broker.
-//! - `streams`: the gateway requests that other brokers forward.
 
 mod codes;
 mod configs;
 mod describe;
-mod durability;
 mod fetch;
 mod offsets;
 mod produce;
-mod producers;
 mod route;
-mod streams;
 
 use std::sync::Arc;
 
@@ -29,16 +25,16 @@ use highwater_broker_peers::router::Reach;
 pub use self::configs::RemoteConfigError;
 use self::route::LeaderRequest;
 use super::Session;
-use super::propagation::{AwaitMetadata, MetadataApplied};
+use super::admin::{AwaitMetadata, MetadataApplied};
 use crate::{Broker, Step};
 
 pub(crate) fn add_routes(routes: &mut Routes, broker: &Arc<Broker>) {
     routes.add(broker, LeaderRequest::<produce::Append>::handle);
-    routes.add(broker, LeaderRequest::<durability::AwaitDurable>::handle);
+    routes.add(broker, LeaderRequest::<produce::AwaitDurable>::handle);
     routes.add(broker, LeaderRequest::<fetch::ReadRecords>::handle);
     routes.add(broker, LeaderRequest::<offsets::FindOffsets>::handle);
     routes.add(broker, LeaderRequest::<offsets::DeleteBefore>::handle);
-    routes.add(broker, LeaderRequest::<producers::ListProducers>::handle);
+    routes.add(broker, LeaderRequest::<describe::ListProducers>::handle);
     routes.add(broker, LeaderRequest::<describe::DescribeLogs>::handle);
     routes.add(broker, LeaderRequest::<describe::FindSequence>::handle);
     routes.add(broker, configs::describe);

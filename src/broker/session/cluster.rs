@@ -1,7 +1,9 @@
 //! The cluster as a caller sees it: the brokers' addresses, the controller, and the leadership of
 //! partitions.
-
-mod leadership;
+//!
+//! A deposed leader must not respond with stale state. It serves only confirmed records, but an old
+//! log end offset or committed offset would make a consumer repeat records, and OFFSET_OUT_OF_RANGE
+//! would make it skip them. Such responses wait for [`Session::confirm_leadership`].
 
 use std::borrow::Cow;
 
@@ -141,6 +143,23 @@ impl Session {
             ListenerId::Kafka(index) => index,
             ListenerId::Http | ListenerId::Internal => 0,
         }
+    }
+
+    /// In a cluster, returns a wait after which this broker's state includes everything that any
+    /// broker acknowledged before the call.
+    pub fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        self.broker().persistence.confirm_leadership()
+    }
+
+    /// As [`Self::confirm_leadership`], only while the metadata is known to be outdated.
+    #[inline]
+    pub fn catch_up_if_outdated(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        self.broker().persistence.is_outdated().then(|| self.confirm_leadership()).flatten()
+    }
+
+    /// True if a client may have been told that this broker of a cluster coordinates `group`.
+    pub fn may_have_coordinated(&self, group: &str) -> bool {
+        self.broker().coordinators.may_have_coordinated(group)
     }
 }
 
