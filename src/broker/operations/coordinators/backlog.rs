@@ -1,4 +1,5 @@
-//! What a group has yet to read in a partition, which may be on another broker.
+//! What a group has yet to read in a partition, which may be on another broker, and the start of a
+//! group in the partitions that have never had a record.
 //!
 //! A log that has not been used since startup stays closed: its high watermark comes from the
 //! checkpoint of the clean shutdown, and the age of its unread records is unknown. In a cluster,
@@ -12,7 +13,10 @@ use futures_util::future::join_all;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::Lookup;
 use highwater_broker_peers::PeerRequest;
-use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_peers::router::{PartitionRef, Reach};
+use highwater_coordinator::GroupId;
+use highwater_coordinator::groups::GroupCommand;
+use highwater_coordinator::share::TopicIdPartition;
 use highwater_env::{BoxFuture, Clock, Step, SystemClock, off_thread};
 use highwater_metadata::{Image, Topic};
 use highwater_observe::debug;
@@ -67,7 +71,7 @@ impl PeerRequest for ReadBacklogs {
 
 impl Position {
     /// An offset beyond every log, so that only the high watermark is read.
-    pub(super) const WITHOUT_AGE: Offset = Offset::new(i64::MAX);
+    const WITHOUT_AGE: Offset = Offset::new(i64::MAX);
 }
 
 impl Backlog {
@@ -187,4 +191,70 @@ fn known_range(partition: &Lookup) -> Option<LogRange> {
         }
         Lookup::Open(_) | Lookup::Unknown => None,
     }
+}
+
+/// What the ends of the partitions of some topics have shown.
+#[derive(Debug, Default)]
+struct Survey {
+    empty: Vec<TopicIdPartition>,
+    has_unknown_end: bool,
+}
+
+impl Coordinators {
+    /// Commits offset 0 for `group` in the empty partitions of `topics` in which it has no offset.
+    /// Returns false if the end of a partition is unknown, or the coordinator has failed.
+    pub async fn start_empty_partitions(
+        self: &Arc<Self>,
+        group: &GroupId,
+        topics: Vec<TopicId>,
+    ) -> bool {
+        if !self.starts_new_partitions() {
+            return true;
+        }
+        let image = self.metadata.image();
+        let mut remote = RemoteBacklogs::new();
+        if self.partitions.deployment.leaders_can_move() {
+            let topics = topics.iter().filter_map(|id| image.topic_by_id(*id));
+            let responses = self.request_backlogs(&image, topics.flat_map(|topic| ends_of(topic)));
+            remote = responses.await;
+        }
+        let this = Arc::clone(self);
+        let Survey { empty, has_unknown_end } =
+            off_thread(move || survey(&image, &topics, BacklogReader::new(&this, remote))).await;
+        if empty.is_empty() {
+            return !has_unknown_end;
+        }
+        let command = GroupCommand::StartAtBeginning { group: group.clone(), partitions: empty };
+        let reply = self.group_call(Reach::Local, group.as_str(), command).await;
+        reply.is_ok() && !has_unknown_end
+    }
+}
+
+fn ends_of(topic: &Topic) -> impl Iterator<Item = Position> {
+    (0..).zip(&topic.partitions).map(|(index, _)| Position {
+        topic: topic.id,
+        index: PartitionIndex::new(index),
+        offset: Position::WITHOUT_AGE,
+    })
+}
+
+/// Leaves out a topic without any record, from which the group cannot have consumed. Blocks.
+fn survey(image: &Image, topics: &[TopicId], mut reader: BacklogReader<'_>) -> Survey {
+    let mut survey = Survey::default();
+    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        let mut empty = Vec::new();
+        for Position { index, offset, .. } in ends_of(topic) {
+            match reader.read(topic, index, offset) {
+                Some(backlog) if backlog.end == Offset::ZERO => {
+                    empty.push(TopicIdPartition { topic: topic.id, partition: index });
+                }
+                Some(_) => {}
+                None => survey.has_unknown_end = true,
+            }
+        }
+        if empty.len() < topic.partitions.len() {
+            survey.empty.append(&mut empty);
+        }
+    }
+    survey
 }

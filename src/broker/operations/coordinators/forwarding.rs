@@ -24,9 +24,8 @@ use highwater_types::wire::{decode, encode, wire_structs};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::Coordinators;
-use super::placement::all_shards;
+use super::placement::{UNSERVED_WAIT_MAX, all_shards};
 use super::shards::{Coordinated, CoordinatorError};
-use super::tenure::UNSERVED_WAIT_MAX;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 

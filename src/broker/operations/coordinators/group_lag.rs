@@ -1,13 +1,16 @@
-//! Consumer group lag, in records and in time.
+//! The lag of consumer groups, in records and in time, and that of share groups. It opens no log.
 //!
 //! Committed offsets come from the shards, and high watermarks from `backlog`. Everything that may
 //! read files runs on the blocking pool.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::{GroupOverview, GroupShard, requests};
 use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::share::TopicIdPartition;
+use highwater_coordinator::share_state::ShareState;
 use highwater_env::{BoxFuture, off_thread};
 use highwater_metadata::Image;
 use highwater_types::lag::between;
@@ -15,7 +18,6 @@ use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use super::Coordinators;
 use super::backlog::{Backlog, BacklogReader, Position, RemoteBacklogs};
-use super::share_lag::{ShareGroupLag, SharePositions};
 
 /// The lag of all groups whose shards responded.
 #[derive(Debug, Default)]
@@ -112,6 +114,16 @@ impl Coordinators {
         let this = Arc::clone(self);
         off_thread(move || input.lags(&mut BacklogReader::new(&this, remote))).await
     }
+
+    pub(super) async fn share_positions(
+        &self,
+        groups: BTreeMap<GroupId, Vec<TopicIdPartition>>,
+    ) -> Vec<SharePositions> {
+        match self.queues() {
+            Some(queues) => queues.positions(groups).await,
+            None => Vec::new(),
+        }
+    }
 }
 
 struct LagInput {
@@ -152,4 +164,74 @@ fn group_lag(overview: GroupOverview, image: &Image, reader: &mut BacklogReader<
         PartitionLag { partition, committed, lag, waiting_since }
     });
     GroupLag { group, group_type, state, members, partitions: partitions.collect() }
+}
+
+/// The partitions for which a share group has state, ordered by topic and partition.
+#[derive(Debug)]
+pub struct ShareGroupLag {
+    pub group: GroupId,
+    pub partitions: Vec<SharePartitionLag>,
+}
+
+#[derive(Debug)]
+pub struct SharePartitionLag {
+    pub partition: TopicPartition,
+    /// `None` until the first fetch or a reset.
+    pub start_offset: Option<Offset>,
+    /// The number of unfinished records, if known.
+    pub lag: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharePosition {
+    /// Every record below it is finished.
+    pub start_offset: Offset,
+    /// The number of finished records at or above the start offset, if known.
+    finished: Option<i32>,
+}
+
+impl SharePosition {
+    /// Returns `None` until the first fetch or a reset has chosen the start offset.
+    pub fn of(state: &ShareState) -> Option<Self> {
+        Some(Self { start_offset: state.start_offset?, finished: state.delivery_complete_count })
+    }
+
+    /// The number of unfinished records below `end` (KIP-1226). Clamped at 0, because a start
+    /// offset can be reset to beyond the end.
+    pub fn lag(self, end: Offset) -> Option<i64> {
+        let ahead = end.get().saturating_sub(self.start_offset.get());
+        Some(ahead.saturating_sub(self.finished?.into()).max(0))
+    }
+}
+
+#[derive(Debug)]
+pub struct SharePositions {
+    pub group: GroupId,
+    pub positions: Vec<(TopicIdPartition, Option<SharePosition>)>,
+}
+
+impl SharePositions {
+    pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
+        self.positions.iter().filter_map(|(at, position)| {
+            let offset = position.as_ref()?.start_offset;
+            Some(Position { topic: at.topic, index: at.partition, offset })
+        })
+    }
+
+    /// Compares the positions with the high watermarks. Deleted records do not count. Blocks.
+    pub(super) fn lag(self, image: &Image, reader: &mut BacklogReader<'_>) -> ShareGroupLag {
+        let partitions = self.positions.into_iter().filter_map(|(at, position)| {
+            let topic = image.topic_by_id(at.topic)?;
+            let start_offset = position.map(|position| position.start_offset);
+            let backlog = start_offset.and_then(|offset| reader.read(topic, at.partition, offset));
+            Some(SharePartitionLag {
+                partition: TopicPartition { topic: topic.name.clone(), partition: at.partition },
+                start_offset,
+                lag: backlog.and_then(|backlog| position?.lag(backlog.end)),
+            })
+        });
+        let mut partitions: Vec<_> = partitions.collect();
+        partitions.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));
+        ShareGroupLag { group: self.group, partitions }
+    }
 }

@@ -16,8 +16,7 @@ use highwater_types::TopicName;
 use highwater_types::lag::TotalLag;
 
 use super::Coordinators;
-use super::group_lag::GroupLags;
-use super::share_lag::ShareGroupLag;
+use super::group_lag::{GroupLags, ShareGroupLag};
 
 /// The number of series per group, per committed offset, and per topic of a group.
 const SERIES_PER_GROUP: usize = 2;

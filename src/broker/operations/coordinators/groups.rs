@@ -1,32 +1,34 @@
-//! Starts the group coordinator, and routes group and offset requests to its shards.
+//! Starts the group coordinator, gives it what it needs from the broker, and routes the requests of
+//! consumer groups and streams groups to its shards.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
+use highwater_broker_partitions::registry::{Lookup, PartitionRegistry};
 use highwater_broker_peers::router::Reach;
 use highwater_config::share::ShareSettings;
 use highwater_config::streams::StreamsSettings;
 use highwater_config::{BrokerSettings, Layers};
 use highwater_coordinator::Request;
 use highwater_coordinator::groups::{
-    GroupCommand, GroupEffect, GroupReply, GroupSettings, GroupShard, MirrorCommand,
-    PROTECT_POSITIONS, UNPACKED_GROUP_BYTES_MAX, VerifyTransaction, requests,
+    GroupCommand, GroupEffect, GroupReply, GroupSettings, GroupShard, MirrorCommand, OffsetKeeper,
+    PROTECT_POSITIONS, TopicVisibility, UNPACKED_GROUP_BYTES_MAX, VerifyTransaction, requests,
 };
-use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef};
+use highwater_coordinator::runtime::{CallError, Coordinator, ShardRef, StateMemory};
 use highwater_coordinator::share::{MembershipSettings, ShareGroups, ShareSettingsSource};
-use highwater_coordinator::streams::{StreamsGroups, StreamsSettingsSource};
+use highwater_coordinator::streams::{StreamsCommand, StreamsGroups, StreamsSettingsSource};
 use highwater_coordinator::transactions::Partitions;
 use highwater_env::{self as env, BoxFuture, Step};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_observe::{CoordinatorOf, Counter};
+use highwater_security::acl::{Authorizer, Identity, Operation, Resource};
 use highwater_types::error_code::ErrorCode;
-use highwater_types::{PartitionIndex, TopicName, TopicPartition};
+use highwater_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::Coordinators;
-use super::idle_offsets::ReadableOffsets;
-use super::regex_rights::DescribableTopics;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts, follow_metadata};
 use crate::admin::configs::BrokerConfigs;
 
@@ -242,7 +244,7 @@ impl Coordinators {
         Layers::from_statics(&self.settings.statics).flag(PROTECT_POSITIONS)
     }
 
-    pub(super) fn is_protocol_enabled(&self, name: &str) -> bool {
+    fn is_protocol_enabled(&self, name: &str) -> bool {
         let protocols = Layers::from_statics(&self.settings.statics).list(REBALANCE_PROTOCOLS);
         protocols.iter().any(|protocol| protocol == name)
     }
@@ -251,5 +253,71 @@ impl Coordinators {
     /// does not exist yet.
     pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
         self.shard_of::<GroupShard>(group)
+    }
+
+    pub fn supports_streams_protocol(&self) -> bool {
+        self.metadata.image().streams_version() >= 1 && self.is_protocol_enabled("streams")
+    }
+
+    /// Sends a command to the shard of its group; see [`Self::call_with`].
+    pub fn streams_group_call<R: Request<StreamsCommand>>(
+        self: &Arc<Self>,
+        reach: Reach,
+        request: R,
+    ) -> BoxFuture<Result<R::Response, CoordinatorError>> {
+        let command: StreamsCommand = request.into();
+        let group = command.group_id().to_owned();
+        let reply = self.group_call(reach, &group, GroupCommand::Streams(command));
+        Box::pin(async move { Ok(R::response(*requests::Streams::response(reply.await?))) })
+    }
+}
+
+/// Keeps the offsets of a group that has paused for longer than the default of
+/// `offsets.retention.minutes`. Without them, it would skip what was written in the meantime.
+///
+/// An offset stays until retention has passed it, as far as memory allows. That includes an offset
+/// at the log end, since records may follow before the group returns.
+#[derive(Clone, Debug)]
+struct ReadableOffsets {
+    partitions: Arc<PartitionRegistry>,
+    memory: Arc<StateMemory>,
+}
+
+impl OffsetKeeper for ReadableOffsets {
+    fn keeps(&self, topic: &TopicName, partition: PartitionIndex, offset: Offset) -> bool {
+        if !self.memory.has_room_for_idle_offsets() {
+            return false;
+        }
+        match self.partitions.find_by_name(topic.as_str(), partition) {
+            Lookup::Open(open) => offset >= open.offsets().view.log_start,
+            // The log start offset is unknown, also for a partition of another broker.
+            Lookup::Closed(_) | Lookup::Unknown => true,
+        }
+    }
+}
+
+/// The form in which a caller travels through the coordinator to `DescribableTopics`.
+pub fn encode_caller(who: &Identity) -> Bytes {
+    format!("{} {}", who.address, who.principal).into()
+}
+
+/// Hides the topics that a caller may not describe. As in Kafka, a regular expression is resolved
+/// with the rights of the member whose request causes the resolution.
+#[derive(Debug)]
+struct DescribableTopics(Arc<Authorizer>);
+
+impl DescribableTopics {
+    fn decode_caller(&self, caller: &[u8]) -> Option<Identity> {
+        let (address, principal) = str::from_utf8(caller).ok()?.split_once(' ')?;
+        Some(self.0.policy.identify(principal.to_owned(), address.parse().ok()?))
+    }
+}
+
+impl TopicVisibility for DescribableTopics {
+    fn retain_visible(&self, caller: &[u8], topics: &mut Vec<TopicName>) {
+        let Some(who) = self.decode_caller(caller) else { return topics.clear() };
+        topics.retain(|topic| {
+            self.0.allows(&who, Operation::Describe, Resource::topic(topic.as_str()))
+        });
     }
 }

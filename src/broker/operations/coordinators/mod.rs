@@ -4,31 +4,25 @@
 //!
 //! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
 //!   partition of an internal topic.
-//! - `placement` says which broker of a cluster has a shard, and `tenure` for how long.
-//!   `forwarding` sends the requests of the gateway there.
-//! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
-//!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
+//! - `placement` says which broker of a cluster has a shard, and `forwarding` sends the requests of
+//!   the gateway there.
+//! - `groups`, `group_lag`, `group_metrics` and `share_groups` are the entry points for groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
 //! - `producer_ids` allocates producer ids.
-//! - `backlog` reads the high watermarks for lag, and for `empty_partitions`.
+//! - `backlog` reads the high watermarks for lag.
+//! - `offset_rewind` lowers committed offsets after a power failure.
 
 mod backlog;
-mod empty_partitions;
 mod forwarding;
 mod group_lag;
 mod group_metrics;
 mod groups;
-mod idle_offsets;
 mod offset_rewind;
 mod placement;
 mod producer_ids;
-pub mod regex_rights;
 mod shard_log;
 mod shards;
 mod share_groups;
-mod share_lag;
-mod streams_groups;
-mod tenure;
 mod transactions;
 
 use std::sync::atomic::AtomicBool;
@@ -50,15 +44,17 @@ use highwater_observe::Counter;
 use tokio::sync::watch;
 
 pub use self::forwarding::ShardRetries;
-pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
+pub use self::group_lag::{
+    GroupLag, GroupLags, PartitionLag, ShareGroupLag, SharePartitionLag, SharePosition,
+    SharePositions,
+};
 pub use self::group_metrics::GroupScrape;
-pub use self::groups::GROUP_VERSION;
+pub use self::groups::{GROUP_VERSION, encode_caller};
 use self::offset_rewind::OffsetRewind;
 use self::producer_ids::ProducerIds;
 use self::shards::CoordinatorParts;
 pub use self::shards::{Coordinated, CoordinatorError};
 pub use self::share_groups::Queues;
-pub use self::share_lag::{ShareGroupLag, SharePartitionLag, SharePosition, SharePositions};
 pub use self::transactions::{
     DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };

@@ -23,7 +23,7 @@ use highwater_records::compress::Compression;
 use highwater_storage::remote::is_store_error;
 use highwater_types::{LeaderEpoch, PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
-use super::tenure::Tenure;
+use super::placement::Tenure;
 use crate::admin::configs::BrokerConfigs;
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted

@@ -26,8 +26,8 @@ use highwater_observe::CoordinatorOf;
 use highwater_types::Offset;
 
 use super::Coordinators;
+use super::group_lag::SharePositions;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts, follow_metadata};
-use super::share_lag::SharePositions;
 use crate::admin::configs::BrokerConfigs;
 
 /// What the coordinators need from the queues.

@@ -5,16 +5,14 @@
 //! - `fetch`: Fetch, including delayed fetches and incremental fetch sessions.
 //! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch.
 //! - `delete_records`: DeleteRecords.
-//! - `cache_eviction` drops the read caches when memory is short.
 
-mod cache_eviction;
 pub mod delete_records;
 pub mod fetch;
 pub mod list_offsets;
 mod metrics;
 pub mod produce;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use highwater_broker_partitions::context::Context;
@@ -24,7 +22,7 @@ use highwater_broker_partitions::persistence::Persistence;
 use highwater_broker_partitions::registry::PartitionRegistry;
 use highwater_broker_partitions::scheduler::Scheduler;
 use highwater_config::BrokerSettings;
-use highwater_env::{ByteBudget, Env};
+use highwater_env::{self as env, ByteBudget, Env, Pool};
 use highwater_metadata::MetadataStore;
 use highwater_observe::{Metrics, RackBytes};
 
@@ -79,5 +77,28 @@ impl DataPlane {
             schema_ids: OnceLock::new(),
             schema_cache: SchemaCache::new(context),
         })
+    }
+
+    /// Starts dropping the tail caches and idle fetch sessions if the memory budget is exhausted
+    /// and they hold part of it. Consumers then read from the page cache and open new sessions.
+    pub fn evict_caches_if_short(self: &Arc<Self>) {
+        let holds = |pool| self.budget.pool(pool).used_bytes() > 0;
+        let is_useful =
+            self.budget.is_exhausted() && (holds(Pool::TailCache) || holds(Pool::FetchSessions));
+        if !is_useful || self.is_evicting_caches.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let this = Arc::clone(self);
+        // Detached: the task changes no file and ends by itself.
+        drop(env::spawn_blocking(move || {
+            this.fetch_sessions.evict_idle(this.env.clock.monotonic());
+            for partition in this.partitions.open_partitions() {
+                let mut appender = partition.lock();
+                appender.log.drop_tail();
+                partition.publish(&appender);
+            }
+            this.partitions.trim_tail_pool();
+            this.is_evicting_caches.store(false, Ordering::Release);
+        }));
     }
 }

@@ -2,17 +2,15 @@
 //! push, and keeps the latest values for `/metrics` and the console.
 //!
 //! - `subscription`: the `client-metrics` configs, and which of them apply to a client.
-//! - `instance`, `instances`: the protocol state of one client, and the bounded table of all.
-//! - `protobuf`, `otlp`, `series`: from a payload to named values.
+//! - `instances`: the protocol state of each client, in a bounded table.
+//! - `otlp`, `series`: from a payload to named values.
 //!
 //! Only the subscriptions are persistent, in the metadata log. The table of instances is under one
 //! lock, which is never held while patterns are matched or a payload is decoded. Both take CPU
 //! time, so the operations must run on the blocking pool. `Session` is the only caller.
 
-mod instance;
 mod instances;
 mod otlp;
-mod protobuf;
 mod series;
 mod subscription;
 #[cfg(test)]
@@ -30,10 +28,8 @@ use highwater_records::compress::Decompressor;
 use highwater_types::Uuid;
 use parking_lot::{Mutex, MutexGuard};
 
-use self::instance::Instance;
-pub use self::instance::{ClientIdentity, ClientMetrics};
-use self::instances::Instances;
-pub use self::instances::TelemetryStats;
+pub use self::instances::{ClientIdentity, ClientMetrics, TelemetryStats};
+use self::instances::{Instance, Instances};
 use self::series::PushedSeries;
 pub use self::series::{Labels, Series, SeriesKind};
 use self::subscription::SubscriptionCache;

@@ -2,10 +2,12 @@
 //!
 //! The nesting is fixed, so the work is linear in the size of the payload. Unknown fields, scopes,
 //! timestamps, exemplars, buckets and quantiles are skipped.
+//!
+//! A generated decoder would turn each empty submessage of two bytes into a struct of about a
+//! hundred, so a payload could expand fifty-fold. This one reads the fields in place.
 
 use std::borrow::Cow;
 
-use super::protobuf::{Malformed, Value, fields, repeated, string, text};
 use super::series::Decoder;
 
 // Field numbers, named after their message.
@@ -74,8 +76,8 @@ fn walk_metric(message: &[u8], decoder: &mut Decoder<'_>) -> Result<(), Malforme
     for field in fields(message) {
         let (kind, Value::Bytes(aggregation)) = field? else { continue };
         let Some(number) = attributes_number(kind) else { continue };
-        let is_delta = varint(aggregation, AGGREGATION_TEMPORALITY)? == TEMPORALITY_DELTA;
-        let is_monotonic = varint(aggregation, SUM_IS_MONOTONIC)? != 0;
+        let is_delta = last_varint(aggregation, AGGREGATION_TEMPORALITY)? == TEMPORALITY_DELTA;
+        let is_monotonic = last_varint(aggregation, SUM_IS_MONOTONIC)? != 0;
         for message in repeated(aggregation, AGGREGATION_POINTS) {
             let attributes = Attributes { message: message?, number };
             let point =
@@ -120,8 +122,8 @@ fn walk_point(kind: u64, point: Point<'_>, decoder: &mut Decoder<'_>) -> Result<
     values.into_iter().flatten().try_for_each(|point| decoder.point(point))
 }
 
-/// The last occurrence of a varint field, or 0.
-fn varint(message: &[u8], number: u64) -> Result<u64, Malformed> {
+/// 0 if the message lacks the field.
+fn last_varint(message: &[u8], number: u64) -> Result<u64, Malformed> {
     fields(message).try_fold(0, |last, field| match field? {
         (found, Value::Varint(value)) if found == number => Ok(value),
         _ => Ok(last),
@@ -147,4 +149,88 @@ fn any_value(message: &[u8]) -> Result<Cow<'_, str>, Malformed> {
         Some((4, Value::Fixed64(double))) => format!("{:?}", f64::from_bits(double)).into(),
         _ => "".into(),
     })
+}
+
+/// Why bytes are not the expected message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Malformed {
+    #[error("a field is truncated")]
+    Truncated,
+    #[error("a varint is longer than ten bytes")]
+    Varint,
+    #[error("a field has the number 0 or an unsupported wire type")]
+    Tag,
+    #[error("a string is not UTF-8")]
+    Text,
+}
+
+/// The value of a field, by wire type.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Value<'a> {
+    Varint(u64),
+    Fixed64(u64),
+    Bytes(&'a [u8]),
+    Fixed32,
+}
+
+/// Iterates over the number and value of each field. It ends after an error.
+fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<(u64, Value<'_>), Malformed>> {
+    std::iter::from_fn(move || {
+        (!message.is_empty()).then(|| field(&mut message).inspect_err(|_| message = &[]))
+    })
+}
+
+/// Iterates over the occurrences of one length-delimited field.
+pub(super) fn repeated(
+    message: &[u8],
+    number: u64,
+) -> impl Iterator<Item = Result<&[u8], Malformed>> {
+    fields(message).filter_map(move |field| match field {
+        Ok((found, Value::Bytes(bytes))) if found == number => Some(Ok(bytes)),
+        Ok(_) => None,
+        Err(error) => Some(Err(error)),
+    })
+}
+
+/// The last occurrence of a string field, or the empty string.
+pub(super) fn string(message: &[u8], number: u64) -> Result<&str, Malformed> {
+    repeated(message, number).try_fold("", |_, bytes| text(bytes?))
+}
+
+pub(super) fn text(bytes: &[u8]) -> Result<&str, Malformed> {
+    str::from_utf8(bytes).map_err(|_| Malformed::Text)
+}
+
+fn field<'a>(input: &mut &'a [u8]) -> Result<(u64, Value<'a>), Malformed> {
+    let tag = varint(input)?;
+    let value = match tag & 7 {
+        _ if tag >> 3 == 0 => return Err(Malformed::Tag),
+        0 => Value::Varint(varint(input)?),
+        1 => Value::Fixed64(u64::from_le_bytes(fixed(input)?)),
+        2 => {
+            let len = usize::try_from(varint(input)?).map_err(|_| Malformed::Truncated)?;
+            Value::Bytes(input.split_off(..len).ok_or(Malformed::Truncated)?)
+        }
+        5 => fixed::<4>(input).map(|_| Value::Fixed32)?,
+        _ => return Err(Malformed::Tag),
+    };
+    Ok((tag >> 3, value))
+}
+
+fn varint(input: &mut &[u8]) -> Result<u64, Malformed> {
+    let mut value = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let [byte] = fixed(input)?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(value);
+        }
+    }
+    Err(Malformed::Varint)
+}
+
+fn fixed<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], Malformed> {
+    let (bytes, rest) = input.split_first_chunk().ok_or(Malformed::Truncated)?;
+    *input = rest;
+    Ok(*bytes)
 }

@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Selection;
-use super::otlp::{self, Attributes, Point};
-use super::protobuf::Malformed;
+use super::otlp::{self, Attributes, Malformed, Point};
 
 /// The limits of one instance. A Java producer of one topic has about 100 series.
 pub(super) const INSTANCE_SERIES_MAX: usize = 4_096;

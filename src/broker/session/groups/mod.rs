@@ -4,7 +4,7 @@ pub(super) mod share;
 pub(super) mod start_offsets;
 pub(super) mod streams;
 
-use highwater_broker_operations::coordinators::regex_rights;
+use highwater_broker_operations::coordinators::encode_caller;
 use highwater_coordinator::Request;
 use highwater_coordinator::forwarding::listings::{ListGroups, ListedGroup};
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
@@ -62,8 +62,7 @@ impl Session {
             return Err(GroupRequestError::EmptyGroupId);
         }
         if let Some(caller) = command.caller_mut() {
-            let identity =
-                self.subject().map(|subject| regex_rights::encode_caller(&subject.identity));
+            let identity = self.subject().map(|subject| encode_caller(&subject.identity));
             *caller = identity.unwrap_or_default();
         }
         let change = audit::group_change(&command);

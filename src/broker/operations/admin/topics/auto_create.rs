@@ -1,5 +1,5 @@
-//! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
-//! `AutoTopicCreationManager`).
+//! The topics that no request describes: those created on first use (`auto.create.topics.enable`;
+//! Kafka's `AutoTopicCreationManager`), the broker's own, and those of a mirror.
 //!
 //! The internal topics follow Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its
 //! counterparts for transactions and share groups. Unlike in Kafka, their replication factor is
@@ -8,10 +8,11 @@
 use highwater_broker_partitions::internal_topics::{
     CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
 };
-use highwater_config::{BrokerSettings, Layers, Value, table};
-use highwater_metadata::{ChangeError, Image, ReadOnlyTopic};
+use highwater_config::mirror::MirroredTopic;
+use highwater_config::{BrokerSettings, Layers, Overrides, Value, table};
+use highwater_metadata::{ChangeError, Image, NewTopic, ReadOnlyTopic};
 use highwater_observe::warn;
-use highwater_types::TopicName;
+use highwater_types::{TopicId, TopicName};
 
 use super::TopicSpec;
 use super::create::{CreateTopicError, CreateTopicOutcome};
@@ -93,6 +94,33 @@ impl Admin {
     fn spec_of(&self, name: &str) -> TopicSpec {
         spec(&self.settings, name, self.broker_count())
             .unwrap_or_else(|| TopicSpec::with_defaults(name))
+    }
+
+    /// Creates the read-only topics of a mirror, with the ids that they have at the source, in one
+    /// append to the metadata log. Their names must differ. Returns a result for each. Blocks.
+    pub fn create_mirrored_topics(
+        &self,
+        topics: Vec<(TopicSpec, Option<TopicId>)>,
+        state: &MirroredTopic,
+    ) -> Vec<Result<TopicId, ChangeError<CreateTopicError>>> {
+        let _changes = self.lock_changes();
+        let (specs, ids): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
+        let planned = self.plan_topics(&self.metadata.image(), specs);
+        let mut state_configs = Overrides::new();
+        MirroredTopic::store(Some(state), &mut state_configs);
+        let valid = planned.iter().zip(ids).filter_map(|(plan, id)| {
+            let mut topic: NewTopic = plan.result.as_ref().ok()?.to_new_topic();
+            topic.configs.extend(state_configs.clone());
+            Some((topic, id))
+        });
+        let (valid, ids) = valid.unzip();
+        let mut created = self.metadata.add_topics_with_ids(valid, ids).into_iter();
+        let outcomes = planned.into_iter().map(|plan| {
+            plan.result?;
+            let created = created.next().expect("the store returns one result per topic");
+            created.map_err(|error| error.map(CreateTopicError::from))
+        });
+        outcomes.collect()
     }
 }
 

@@ -15,7 +15,6 @@ mod create;
 mod create_partitions;
 mod delete;
 mod letter_case;
-mod mirrored;
 #[cfg(test)]
 mod tests;
 
