@@ -17,7 +17,7 @@ use highwater_env::{BytePermit, Clock};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc;
 
-use super::error::PeerError;
+use super::PeerError;
 
 pub const HEADER_BYTES: usize = 21;
 /// Above Kafka's default for `socket.request.max.bytes`, so that any batch can be forwarded.

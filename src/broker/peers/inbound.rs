@@ -12,12 +12,11 @@ use tokio::io::AsyncRead;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::error::PeerError;
+use super::PeerError;
 use super::frame::{
     self, Connection, Frame, FrameError, HANDSHAKE_TIMEOUT, Header, Kind, REQUESTS_MAX, within,
 };
-use super::network::Network;
-use super::peer::Peer;
+use super::network::{Network, Peer};
 use super::stream::PeerStream;
 
 /// The connections that are not yet authenticated. A further one closes the oldest, so idle

@@ -12,39 +12,35 @@
 //! Every broker keeps one link to each member for its own requests, and so notices at once when a
 //! process has died. All timeouts are on the network's clock. The tasks end with the incarnation.
 //!
-//! - `identity` binds the port, and `tls` authenticates both ends.
+//! - `identity` binds the port, and authenticates both ends.
 //! - `frame` is the wire format, and the connection that reads and writes it.
-//! - `network` follows the members, and `peer` is the state of one.
+//! - `network` follows the members, and has the state of each.
 //! - `outbound` opens connections, `inbound` serves them, and `routes` finds the handler.
 //! - `router` is the entry point, which also serves a single node.
 //! - `stream` is a connection that carries raw bytes.
 
 #![deny(unsafe_code)]
 
-mod error;
 pub mod frame;
 mod identity;
 mod inbound;
 mod network;
 mod outbound;
-mod peer;
 pub mod router;
 mod routes;
 mod stream;
-mod tls;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use highwater_env::{self as env, BoxFuture, ByteBudget, Clock};
+use highwater_env::{self as env, BoxFuture, ByteBudget, Clock, Elapsed};
 use highwater_metadata::BrokerRegistration;
 use highwater_metadata::etcd::Incarnation;
 use highwater_types::{BrokerId, wire};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
-pub use self::error::PeerError;
 use self::frame::{Header, Kind};
 pub use self::identity::{Detour, PeerListener};
 use self::network::Network;
@@ -133,5 +129,68 @@ impl Peers {
     /// not block, and is dropped when the incarnation ends.
     pub fn accept_streams(&self, acceptor: impl Fn(BrokerId, PeerStream) + Send + Sync + 'static) {
         self.network.set_acceptor(Some(Arc::new(acceptor)));
+    }
+}
+
+/// A call has no response. Unless a variant says otherwise, the handler may have run, or may still.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerError {
+    /// The request was not sent. Retriable.
+    #[error("there is no connection to the broker")]
+    NotLive,
+    /// The connection failed, or one of the two brokers has left the cluster. Retriable.
+    #[error("the broker is unreachable")]
+    Unreachable,
+    /// Retriable.
+    #[error("the broker did not respond in time")]
+    TimedOut,
+    /// The handler has not run. Retriable.
+    #[error("too many requests between the brokers are in progress")]
+    Overloaded,
+    /// The handler has not run. A retry succeeds only after an upgrade or a change of settings.
+    #[error("the broker does not support the request")]
+    Unsupported,
+    /// The request or its response exceeds the size of a frame, or the receiver's memory budget.
+    #[error("the message is too large to be sent between brokers")]
+    TooLarge,
+    /// The request or its response could not be decoded, which is a bug.
+    #[error("a message between the brokers is malformed")]
+    Malformed,
+}
+
+impl PeerError {
+    /// The index is the code on the wire.
+    const ALL: [Self; 7] = [
+        Self::NotLive,
+        Self::Unreachable,
+        Self::TimedOut,
+        Self::Overloaded,
+        Self::Unsupported,
+        Self::TooLarge,
+        Self::Malformed,
+    ];
+
+    /// False if the request has had no effect, so that any request may be sent again.
+    pub fn may_have_run(self) -> bool {
+        match self {
+            Self::NotLive | Self::Overloaded | Self::Unsupported => false,
+            Self::Unreachable | Self::TimedOut | Self::TooLarge | Self::Malformed => true,
+        }
+    }
+
+    fn code(self) -> i16 {
+        self as i16
+    }
+
+    /// The code of a later version counts as an unknown outcome.
+    fn from_code(code: i16) -> Self {
+        let known = usize::try_from(code).ok().and_then(|index| Self::ALL.get(index));
+        known.copied().unwrap_or(Self::Unreachable)
+    }
+}
+
+impl From<Elapsed> for PeerError {
+    fn from(_: Elapsed) -> Self {
+        Self::TimedOut
     }
 }

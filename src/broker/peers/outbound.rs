@@ -12,12 +12,10 @@ use highwater_observe::{LogInterval, debug, info, warn};
 use tokio::io::AsyncRead;
 use tokio::net::TcpStream;
 
-use super::error::PeerError;
 use super::frame::{self, Connection, Frame, FrameError, HANDSHAKE_TIMEOUT, Header, Kind, within};
-use super::inbound;
-use super::network::Network;
-use super::peer::{Peer, Unsent};
+use super::network::{Network, Peer, Unsent};
 use super::stream::PeerStream;
+use super::{PeerError, inbound};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// A member that is starting or stopping is unreachable for less than this.

@@ -10,9 +10,8 @@ use highwater_env::Step;
 use highwater_types::BrokerId;
 use highwater_types::wire::{self, Wire};
 
-use super::VERSION;
-use super::error::PeerError;
 use super::frame::Frame;
+use super::{PeerError, VERSION};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -13,13 +13,15 @@ use highwater_broker_partitions::partition::Partition;
 use highwater_config::share::DeadLetterSettings;
 use highwater_config::{Codec, TargetCodec};
 use highwater_env::{ByteBudget, BytePermit};
-use highwater_log::StoredRecord;
+use highwater_log::{
+    BatchQuery, BatchSpan, Isolation, LogView, ReadError, ReadLimit, StoredRecord,
+};
 use highwater_observe::warn;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::compress::Compression;
+use highwater_storage::remote::is_store_error;
 use highwater_types::{Offset, Timestamp};
 
-use super::commits::Commits;
 use super::target::Target;
 use super::{DeadLetter, DeadLetterCause, Undeliverable};
 
@@ -251,4 +253,44 @@ impl Copy<'_> {
 fn pair_bytes(key: &[u8], value: Option<&[u8]>) -> usize {
     const LENGTHS_BYTES_MAX: usize = 10;
     LENGTHS_BYTES_MAX + key.len() + value.map_or(0, <[u8]>::len)
+}
+
+/// Tells whether the records of a source partition are committed. A group that reads uncommitted
+/// records can give up on one that must never become visible through a redrive.
+struct Commits<'a> {
+    view: &'a LogView,
+    last_stable_offset: Offset,
+    /// The last batch that was looked up.
+    batch: Option<BatchSpan>,
+}
+
+impl<'a> Commits<'a> {
+    fn new(view: &'a LogView, last_stable_offset: Offset) -> Self {
+        Self { view, last_stable_offset, batch: None }
+    }
+
+    /// False if the transaction of `record` is aborted, may still be open, or cannot be looked up.
+    /// A failure of the object store is an error, because it passes. Blocks.
+    fn is_committed(&mut self, record: &StoredRecord<'_>) -> io::Result<bool> {
+        Ok(!record.is_transactional
+            || (record.offset < self.last_stable_offset && !self.may_be_aborted(record.offset)?))
+    }
+
+    fn may_be_aborted(&mut self, from: Offset) -> io::Result<bool> {
+        if !self.view.may_have_aborted(from) {
+            return Ok(false);
+        }
+        if !self.batch.as_ref().is_some_and(|batch| batch.offsets.contains(&from)) {
+            let limit =
+                ReadLimit { end: self.last_stable_offset, bytes_max: 1, first_batch_whole: true };
+            let query =
+                BatchQuery { from, offsets_max: 1, limit, isolation: Isolation::ReadCommitted };
+            let read = match self.view.read_batches(query) {
+                Err(ReadError::Io(error)) if is_store_error(&error) => return Err(error),
+                read => read.ok(),
+            };
+            self.batch = read.and_then(|read| read.batches.into_iter().next());
+        }
+        Ok(self.batch.as_ref().is_none_or(|batch| batch.is_skipped))
+    }
 }

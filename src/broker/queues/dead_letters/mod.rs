@@ -12,13 +12,11 @@
 //! the range is archived. A power failure could otherwise lose the dead letter, or leave it
 //! pointing to another record.
 //!
-//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `search`
-//! finds what an earlier attempt has written. `remote` appends for another broker.
+//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `leader`
+//! finds what an earlier attempt has written, and appends for another broker.
 
 mod batch;
-mod commits;
-mod remote;
-mod search;
+mod leader;
 mod stats;
 mod target;
 
@@ -46,7 +44,7 @@ use highwater_observe::warn;
 use highwater_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, Semaphore};
 
-use self::remote::{AppendDeadLetters, AppendedDeadLetters};
+use self::leader::{AppendDeadLetters, AppendedDeadLetters};
 pub use self::stats::DeadLetterCounts;
 use self::stats::Stats;
 pub use self::target::check_dead_letter_topic;
@@ -260,8 +258,8 @@ impl DeadLetters {
     }
 
     pub fn add_routes(self: &Arc<Self>, routes: &mut Routes) {
-        routes.add(self, remote::append_dead_letters);
-        routes.add(self, search::find_written_dead_letters);
+        routes.add(self, leader::append_dead_letters);
+        routes.add(self, leader::find_written_dead_letters);
     }
 
     /// Completes when the first batch of dead letters is durable, or none is wanted any longer
@@ -346,7 +344,7 @@ impl DeadLetters {
         letter: &mut DeadLetter,
     ) -> Result<(Offset, u64), WriteError> {
         if letter.is_in_doubt {
-            letter.found = Arc::new(search::find_written(self, letter).await?);
+            letter.found = Arc::new(leader::find_written(self, letter).await?);
         }
         let written = self.write_batch(letter.clone()).await;
         letter.is_in_doubt = written.is_err();

@@ -10,7 +10,8 @@ use std::ops::Range;
 use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_types::{Offset, PartitionIndex};
 
-use super::{Content, Filter, Letter, Refusal};
+use super::scan::Content;
+use super::{Filter, Letter, Refusal};
 
 /// The positions of all redrives of one share group.
 #[derive(Debug, Default)]

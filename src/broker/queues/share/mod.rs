@@ -2,15 +2,14 @@
 //!
 //! - `acquisition` is the state machine of one share-partition.
 //! - `partition` guards it with a lock and writes its changes. `driver` is the task of a loaded
-//!   share-partition: it loads the state (`load`), awaits the writes and runs the timers.
+//!   share-partition: it loads the state, awaits the writes and runs the timers.
 //! - `group` holds the loaded share-partitions and the share sessions of each group.
 //! - `sessions` has the share sessions, and `working_set` the partitions that their fetches visit.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
-//!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
+//!   `response` has the errors, and holds the response until it is durable.
 //! - `state` reads and changes what the share coordinator stores.
-//! - `recovery` protects the records of waiting dead letters at startup.
-//! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
-//!   members from all of its brokers.
+//! - `leadership` protects the records of waiting dead letters at startup, and follows the leader
+//!   changes of a cluster. `routed` serves the gateway's members from all of its brokers.
 //!
 //! Nothing exists here for a group without sessions and loaded share-partitions.
 //!
@@ -18,16 +17,12 @@
 
 mod acquisition;
 mod driver;
-mod error;
 mod fetch;
 mod group;
 mod leadership;
-mod load;
 mod partition;
-mod recovery;
-mod reply;
 mod request;
-mod resolver;
+mod response;
 mod routed;
 mod sessions;
 mod state;
@@ -42,13 +37,14 @@ use highwater_broker_operations::data::DataPlane;
 use highwater_broker_partitions::context::Context;
 use highwater_broker_partitions::delivery_context::Recovering;
 use highwater_broker_partitions::persistence::Persistence;
-use highwater_broker_partitions::registry::PartitionRegistry;
+use highwater_broker_partitions::registry::{Lookup, PartitionRegistry};
 use highwater_broker_peers::router::Router;
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{ByteBudget, BytePermit, Env, Pool, Shutdown};
-use highwater_metadata::MetadataStore;
+use highwater_metadata::leaders::NO_LEADER;
+use highwater_metadata::{Image, MetadataStore, PartitionState, Topic};
 use highwater_observe::{Health, Metrics};
-use highwater_types::{BrokerId, PartitionIndex, TopicId};
+use highwater_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -56,13 +52,14 @@ pub(crate) use self::acquisition::AcquiredRange;
 pub use self::acquisition::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Failure, RecordStates,
 };
-pub use self::error::{SharePartitionError, ShareRequestError};
 pub use self::fetch::ShareFetchLimits;
 use self::group::Group;
 pub use self::group::ShareGroupStats;
 use self::partition::Attachment;
-pub use self::reply::{SharePartitionResponse, ShareResponse};
 pub use self::request::{ShareFetch, SharePartitionRequest, ShareRequest};
+pub use self::response::{
+    SharePartitionError, SharePartitionResponse, ShareRequestError, ShareResponse,
+};
 pub use self::sessions::OwnedSessions;
 use self::sessions::SessionSlots;
 use self::state::StateStore;
@@ -221,5 +218,48 @@ impl ShareDelivery {
             self.memory.report_refusal();
         }
         has_freed
+    }
+}
+
+/// Tells whether the caller may read the topic with this name.
+pub(crate) type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// Finds the partitions that one request names, and checks the caller's right to them.
+struct Resolver<'a> {
+    delivery: &'a ShareDelivery,
+    image: Arc<Image>,
+    may_read: &'a dyn Fn(&str) -> bool,
+}
+
+impl<'a> Resolver<'a> {
+    fn new(delivery: &'a ShareDelivery, may_read: &'a dyn Fn(&str) -> bool) -> Self {
+        Self { delivery, image: delivery.metadata.image(), may_read }
+    }
+
+    /// Returns the partition's log and leader epoch.
+    fn resolve(&self, id: TopicIdPartition) -> Result<(Lookup, LeaderEpoch), SharePartitionError> {
+        let (topic, state) = self.find(id)?;
+        match self.delivery.partitions.find(topic, id.partition) {
+            log if log.lacks_leader() => Err(SharePartitionError::NotLeader),
+            log => Ok((log, state.leader_epoch)),
+        }
+    }
+
+    /// Returns the broker of the cluster that leads the partition.
+    fn leader(&self, id: TopicIdPartition) -> Result<BrokerId, SharePartitionError> {
+        match self.find(id)?.1.leader {
+            NO_LEADER => Err(SharePartitionError::NotLeader),
+            leader => Ok(leader),
+        }
+    }
+
+    fn find(&self, id: TopicIdPartition) -> Result<(&Topic, &PartitionState), SharePartitionError> {
+        let topic = self.image.topic_by_id(id.topic_id);
+        let topic = topic.ok_or(SharePartitionError::UnknownTopicId)?;
+        if !(self.may_read)(topic.name.as_str()) {
+            return Err(SharePartitionError::Denied);
+        }
+        let state = topic.partition(id.partition).ok_or(SharePartitionError::UnknownPartition)?;
+        Ok((topic, state))
     }
 }

@@ -10,12 +10,11 @@ use highwater_env::Step;
 
 use super::fetch::{Fetcher, Progress};
 use super::group::GroupSettings;
-use super::reply::{Reply, ShareResponse};
-use super::resolver::{MayRead, Resolver};
+use super::response::{Reply, ShareResponse};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
-    Acknowledgement, ShareDelivery, ShareFetchLimits, SharePartitionError, ShareRequestError,
-    TopicIdPartition,
+    Acknowledgement, MayRead, Resolver, ShareDelivery, ShareFetchLimits, SharePartitionError,
+    ShareRequestError, TopicIdPartition,
 };
 
 const INITIAL_EPOCH: i32 = 0;

@@ -17,8 +17,7 @@ use highwater_types::LeaderEpoch;
 
 use super::group::{Group, GroupSettings};
 use super::partition::{Attachment, SharePartition};
-use super::resolver::Resolver;
-use super::{SharePartitionError, TopicIdPartition};
+use super::{Resolver, SharePartitionError, TopicIdPartition};
 
 /// Visiting this many partitions costs less than watching them.
 const NARROW_PARTITIONS_MAX: usize = 8;

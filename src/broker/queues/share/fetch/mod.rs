@@ -19,11 +19,10 @@ use highwater_log::Isolation;
 use self::read::{Allowance, Outcome, Reading, Source, Target};
 use self::registration::Registration;
 use super::group::GroupSettings;
-use super::reply::Reply;
-use super::resolver::{MayRead, Resolver};
+use super::response::Reply;
 use super::sessions::ShareSession;
 use super::working_set::{Resolved, WorkingSet};
-use super::{AcquireMode, SharePartitionError, TopicIdPartition};
+use super::{AcquireMode, MayRead, Resolver, SharePartitionError, TopicIdPartition};
 
 /// How much a fetch may return, and how long it waits.
 #[derive(Clone, Copy, Debug)]

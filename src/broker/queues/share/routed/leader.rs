@@ -20,8 +20,8 @@ use super::messages::{
     CountRecords, CountedRecords, Failure, PartitionRequest, PartitionResponse, ReleaseRecords,
     ServeFailures, ServedMember, WatchRecords, WatchedRecords,
 };
+use crate::share::driver::stored_record_states;
 use crate::share::fetch::Fetcher;
-use crate::share::load::stored_record_states;
 use crate::share::request::MEMBER_ID_CHARS_MAX;
 use crate::share::sessions::ShareSession;
 use crate::share::{

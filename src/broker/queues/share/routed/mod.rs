@@ -29,13 +29,12 @@ use self::messages::{
     ServedMember, WorkerFailure,
 };
 use self::receive::{Receive, Watches};
-use super::reply::{Reply, ShareResponse};
 use super::request::FINAL_EPOCH;
-use super::resolver::{MayRead, Resolver};
+use super::response::{Reply, ShareResponse};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
-    Acknowledgement, RecordStates, ShareDelivery, SharePartitionError, ShareRequest,
-    ShareRequestError, TopicIdPartition,
+    Acknowledgement, MayRead, RecordStates, Resolver, ShareDelivery, SharePartitionError,
+    ShareRequest, ShareRequestError, TopicIdPartition,
 };
 
 /// What a broker of a cluster needs for routed members, its own and those of others.

@@ -19,9 +19,10 @@ use parking_lot::Mutex;
 
 use super::Relay;
 use super::messages::{PartitionRequest, ServeMember, ServedMember, WatchRecords};
-use crate::share::resolver::Resolver;
 use crate::share::sessions::ShareSession;
-use crate::share::{ShareFetchLimits, SharePartitionError, ShareResponse, TopicIdPartition};
+use crate::share::{
+    Resolver, ShareFetchLimits, SharePartitionError, ShareResponse, TopicIdPartition,
+};
 
 /// The delay before a partition is tried again after a transient error, in real time.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);

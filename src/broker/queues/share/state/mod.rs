@@ -4,11 +4,9 @@
 //! order, even if their futures are dropped.
 //!
 //! - `changes` serves the group coordinator.
-//! - `peers` carries the operations to the broker of a cluster that has the key's shard, in the
-//!   requests of `messages`.
+//! - `peers` carries the operations to the broker of a cluster that has the key's shard.
 
 mod changes;
-mod messages;
 mod peers;
 
 use std::sync::{Arc, Weak};
