@@ -73,9 +73,7 @@ impl Broker {
         id: SummaryId,
         progress: &(dyn Fn(u64) + Sync),
     ) -> io::Result<()> {
-        self.coordinators.stop_groups();
-        self.coordinators.stop_transactions();
-        self.coordinators.stop_share_state();
+        self.coordinators.stop();
         let storage = self.partitions.remote_storage().ok_or(StoreError::NotConfigured)?;
         self.schedules.close();
         let upload = |partition: Arc<Partition>| {

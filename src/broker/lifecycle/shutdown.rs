@@ -72,9 +72,7 @@ impl Broker {
     /// Afterwards, files change only through partitions that are already open.
     fn stop_background(&self) {
         self.shutdown.request();
-        self.coordinators.stop_groups();
-        self.coordinators.stop_transactions();
-        self.coordinators.stop_share_state();
+        self.coordinators.stop();
         // Request these syncs first, as one group: waiting for the recovery or removal of a large
         // log may exceed the shutdown timeout.
         self.partitions.open_partitions().iter().for_each(sync_unless_idle);

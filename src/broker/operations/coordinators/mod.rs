@@ -147,4 +147,10 @@ impl Coordinators {
         routes.add(self, |this, _, request| this.serve_outcomes(request));
         routes.add(self, |this, _, request| this.serve_shard_call(request));
     }
+
+    pub fn stop(&self) {
+        self.stop_groups();
+        self.stop_transactions();
+        self.share_states.close();
+    }
 }

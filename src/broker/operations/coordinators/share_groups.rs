@@ -106,10 +106,6 @@ impl Coordinators {
         }
     }
 
-    pub fn stop_share_state(&self) {
-        self.share_states.close();
-    }
-
     fn run_share_effect(self: Arc<Self>, shard: ShardRef, effect: ShareStateEffect) {
         match effect {
             // Detached: the task ends with the sync of the snapshots.
