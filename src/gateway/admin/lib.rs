@@ -19,11 +19,19 @@ mod v3;
 
 use std::sync::Arc;
 
-use highwater_gateway_rest::conventions::{complete_description, limit_reads};
+use axum::extract::{Request, State};
+use axum::http::Method;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use highwater_gateway_service::http::description::{complete_description, describe};
 use highwater_gateway_service::http::{Context, Routes};
 use highwater_gateway_service::transactions::Transactions;
+use tokio::sync::Semaphore;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
+
+/// A read copies part of the broker's state before its response is charged to the memory budget.
+const READS_MAX: usize = 4;
 
 pub fn routes(context: &Arc<Context>, transactions: &Arc<Transactions>) -> Routes {
     v3::routes()
@@ -71,9 +79,21 @@ fn queue_routes(context: &Arc<Context>) -> Routes {
 }
 
 fn transaction_routes(transactions: &Arc<Transactions>) -> Routes {
-    OpenApiRouter::new()
+    let routes = OpenApiRouter::new()
         .routes(routes!(transactions::list_transactions))
         .routes(routes!(transactions::describe_transaction))
         .routes(routes!(transactions::abort_transaction))
-        .with_state(Arc::clone(transactions))
+        .with_state(Arc::clone(transactions));
+    describe(routes, "transactions")
+}
+
+/// Makes GET requests for `routes` wait while `READS_MAX` of them are in progress.
+fn limit_reads(routes: Routes) -> Routes {
+    routes.route_layer(from_fn_with_state(Arc::new(Semaphore::new(READS_MAX)), take_turn))
+}
+
+async fn take_turn(State(turns): State<Arc<Semaphore>>, request: Request, next: Next) -> Response {
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let _turn = if is_read { turns.acquire().await.ok() } else { None };
+    next.run(request).await
 }

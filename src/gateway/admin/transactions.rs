@@ -64,16 +64,10 @@ struct TransactionPartition {
 }
 
 /// List the transactions of all producers
-#[utoipa::path(
-    get,
-    path = "/api/v1/transactions",
-    tag = "transactions",
-    params(TransactionsQuery, Truncation),
-    responses(
-        (status = 200, description = "Those that the caller may describe", body = TransactionList),
-        (status = "default", description = "They cannot be listed", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/api/v1/transactions", params(TransactionsQuery, Truncation), responses(
+    (status = 200, description = "Those that the caller may describe", body = TransactionList),
+    (status = "default", description = "They cannot be listed", body = ApiError),
+))]
 pub(super) async fn list_transactions(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -101,16 +95,12 @@ pub(super) async fn list_transactions(
 }
 
 /// Describe a transaction
-#[utoipa::path(
-    get,
-    path = "/api/v1/transactions/{id}",
-    tag = "transactions",
+#[utoipa::path(get, path = "/api/v1/transactions/{id}",
     params(("id" = String, Path, description = "The transactional id")),
     responses(
         (status = 200, description = "The transaction", body = TransactionSummary),
         (status = "default", description = "It cannot be described", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn describe_transaction(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -120,16 +110,12 @@ pub(super) async fn describe_transaction(
 }
 
 /// Abort an open transaction, and fence its producer
-#[utoipa::path(
-    post,
-    path = "/api/v1/transactions/{id}/abort",
-    tag = "transactions",
+#[utoipa::path(post, path = "/api/v1/transactions/{id}/abort",
     params(("id" = String, Path, description = "The transactional id"), ChosenTransaction),
     responses(
         (status = 200, description = "The aborted transaction", body = TransactionSummary),
         (status = "default", description = "It cannot be aborted", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn abort_transaction(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,

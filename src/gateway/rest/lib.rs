@@ -3,7 +3,6 @@
 #![deny(unsafe_code)]
 
 mod compact;
-pub mod conventions;
 pub mod extensions;
 pub mod measured;
 pub mod queues;

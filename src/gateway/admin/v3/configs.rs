@@ -4,7 +4,6 @@
 use axum::http::StatusCode;
 use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source, table};
-use highwater_gateway_rest::conventions::operations;
 use highwater_gateway_rest::v3::request::{Body, Failure, Reply, mode, not_found};
 use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList, one};
 use highwater_gateway_service::admin::cluster;
@@ -12,6 +11,7 @@ use highwater_gateway_service::admin::configs::{self, ConfigOwner, source_name};
 use highwater_gateway_service::admin::topics::TopicSummary;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Routes;
+use highwater_gateway_service::http::description::operations;
 use highwater_gateway_service::http::extract::Path;
 use highwater_gateway_service::http::links::Encoded;
 use highwater_security::acl::{self, Operation};

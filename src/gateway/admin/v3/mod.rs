@@ -9,9 +9,11 @@ mod groups;
 mod partitions;
 mod topics;
 
-use highwater_gateway_rest::conventions::{complete_description, limit_reads};
 use highwater_gateway_service::http::Routes;
+use highwater_gateway_service::http::description::complete_description;
 use utoipa_axum::routes;
+
+use crate::limit_reads;
 
 pub(super) fn routes() -> Routes {
     let of_cluster = Routes::new()

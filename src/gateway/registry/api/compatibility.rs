@@ -13,7 +13,7 @@ use highwater_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::paths::SubjectPath;
+use super::paths::{SubjectPath, VersionPath};
 use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set};
 use crate::candidate::Submission;
 use crate::store::Registry;
@@ -36,18 +36,9 @@ struct CompatibilityVerdict {
 }
 
 /// Check a schema as registering it would
-#[utoipa::path(
-    post,
-    path = "/compatibility/subjects/{subject}/versions",
-    tag = "registry",
-    params(("subject" = String, Path), NormalizeQuery, VerboseQuery),
-    request_body(content = SchemaRequest, content_type = V1),
-    responses(
-        (status = 200, description = "The verdict",
-            body = CompatibilityVerdict, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(post, path = "/compatibility/subjects/{subject}/versions",
+    params(("subject" = String, Path), NormalizeQuery, VerboseQuery), request_body = SchemaRequest,
+    responses((status = 200, description = "The verdict", body = CompatibilityVerdict)))]
 pub(super) async fn check_against_subject(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -65,23 +56,9 @@ pub(super) async fn check_against_subject(
 }
 
 /// Check a schema against one version of a subject
-#[utoipa::path(
-    post,
-    path = "/compatibility/subjects/{subject}/versions/{version}",
-    tag = "registry",
-    params(
-        ("subject" = String, Path),
-        ("version" = String, Path, description = "A number, or `latest` or -1"),
-        NormalizeQuery,
-        VerboseQuery,
-    ),
-    request_body(content = SchemaRequest, content_type = V1),
-    responses(
-        (status = 200, description = "The verdict",
-            body = CompatibilityVerdict, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(post, path = "/compatibility/subjects/{subject}/versions/{version}",
+    params(VersionPath, NormalizeQuery, VerboseQuery), request_body = SchemaRequest,
+    responses((status = 200, description = "The verdict", body = CompatibilityVerdict)))]
 pub(super) async fn check_against_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -29,15 +29,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 }
 
 /// Get the global config
-#[utoipa::path(
-    get,
-    path = "/config",
-    tag = "registry",
-    responses(
-        (status = 200, description = "The config", body = Config, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/config",
+    responses((status = 200, description = "The config", body = Config)))]
 async fn get_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -48,16 +41,8 @@ async fn get_global_config(
 }
 
 /// Get the config of a subject
-#[utoipa::path(
-    get,
-    path = "/config/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path), DefaultQuery),
-    responses(
-        (status = 200, description = "The config", body = Config, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/config/{subject}", params(("subject" = String, Path), DefaultQuery),
+    responses((status = 200, description = "The config", body = Config)))]
 async fn get_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -68,17 +53,8 @@ async fn get_subject_config(
 }
 
 /// Change the global config
-#[utoipa::path(
-    put,
-    path = "/config",
-    tag = "registry",
-    request_body(content = RegistryConfigUpdate, content_type = V1),
-    responses(
-        (status = 200, description = "The request",
-            body = RegistryConfigUpdate, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(put, path = "/config", request_body = RegistryConfigUpdate,
+    responses((status = 200, description = "The request", body = RegistryConfigUpdate)))]
 async fn set_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -89,18 +65,9 @@ async fn set_global_config(
 }
 
 /// Change the config of a subject
-#[utoipa::path(
-    put,
-    path = "/config/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path)),
-    request_body(content = RegistryConfigUpdate, content_type = V1),
-    responses(
-        (status = 200, description = "The request",
-            body = RegistryConfigUpdate, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(put, path = "/config/{subject}", params(("subject" = String, Path)),
+    request_body = RegistryConfigUpdate,
+    responses((status = 200, description = "The request", body = RegistryConfigUpdate)))]
 async fn set_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -111,16 +78,8 @@ async fn set_subject_config(
 }
 
 /// Delete the global config
-#[utoipa::path(
-    delete,
-    path = "/config",
-    tag = "registry",
-    params(LevelQuery),
-    responses(
-        (status = 200, description = "The previous config", body = Config, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/config", params(LevelQuery),
+    responses((status = 200, description = "The previous config", body = Config)))]
 async fn delete_global_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -131,16 +90,8 @@ async fn delete_global_config(
 }
 
 /// Delete the config of a subject
-#[utoipa::path(
-    delete,
-    path = "/config/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path), LevelQuery),
-    responses(
-        (status = 200, description = "The previous config", body = Config, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/config/{subject}", params(("subject" = String, Path), LevelQuery),
+    responses((status = 200, description = "The previous config", body = Config)))]
 async fn delete_subject_config(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -31,17 +31,9 @@ pub(super) struct ContextQuery {
 }
 
 /// List the contexts
-#[utoipa::path(
-    get,
-    path = "/contexts",
-    tag = "registry",
-    params(ContextQuery, PageQuery),
-    responses(
-        (status = 200, description = "The names, such as `.lab`; the default context is `.`",
-            body = Vec<String>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/contexts", params(ContextQuery, PageQuery),
+    responses((status = 200, description = "The names, such as `.lab`; the default context is `.`",
+        body = Vec<String>)))]
 pub(super) async fn list_contexts(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -57,16 +49,8 @@ pub(super) async fn list_contexts(
 }
 
 /// Delete a context that has no subjects
-#[utoipa::path(
-    delete,
-    path = "/contexts/{context}",
-    tag = "registry",
-    params(("context" = String, Path)),
-    responses(
-        (status = 204, description = "It is no longer listed"),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/contexts/{context}", params(("context" = String, Path)),
+    responses((status = 204, description = "It is no longer listed")))]
 pub(super) async fn delete_context(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -81,16 +65,9 @@ pub(super) async fn delete_context(
 }
 
 /// Get the id of the cluster that stores the registry
-#[utoipa::path(
-    get,
-    path = "/v1/metadata/id",
-    tag = "registry",
-    responses(
-        (status = 200, description = "The id is `scope.clusters.kafka-cluster`",
-            body = serde_json::Value, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/v1/metadata/id",
+    responses((status = 200, description = "The id is `scope.clusters.kafka-cluster`",
+        body = serde_json::Value)))]
 pub(super) async fn get_registry_id(Extension(session): Extension<Session>) -> Response {
     let metadata = session.metadata();
     let clusters = json!({ "kafka-cluster": metadata.cluster_id(), "schema-registry-cluster": "schema-registry" });
@@ -98,15 +75,8 @@ pub(super) async fn get_registry_id(Extension(session): Extension<Session>) -> R
 }
 
 /// Get the version of the broker
-#[utoipa::path(
-    get,
-    path = "/v1/metadata/version",
-    tag = "registry",
-    responses(
-        (status = 200, description = "Highwater's `version`", body = serde_json::Value, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/v1/metadata/version",
+    responses((status = 200, description = "Highwater's `version`", body = serde_json::Value)))]
 pub(super) async fn get_registry_version() -> Response {
     reply::json(V1, &json!({ "version": env!("CARGO_PKG_VERSION") }))
 }

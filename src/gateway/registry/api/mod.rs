@@ -23,26 +23,31 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{any, get};
 use highwater_broker::session::Session;
+use highwater_gateway_service::http::description::{describe, with_media_types};
 use highwater_gateway_service::http::extract::{self, negotiate};
 use highwater_gateway_service::http::{Routes, reply};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::shapes::V1;
 use super::errors;
 use super::store::Registry;
 
 pub fn routes(registry: &Arc<Registry>) -> Routes {
     // The description lists each route once.
     let (in_context, _) = routes_of_context().split_for_parts();
-    routes_of_context()
+    let confluent = routes_of_context()
         .routes(routes!(contexts::list_contexts))
         .routes(routes!(contexts::delete_context))
         .routes(routes!(contexts::get_registry_id))
         .routes(routes!(contexts::get_registry_version))
         .nest("/contexts/{context}", in_context.into())
         .route_layer(from_fn(with_media_type))
+        .with_state(Arc::clone(registry));
+    let own = OpenApiRouter::new()
         .routes(routes!(summaries::list_subject_summaries))
-        .with_state(Arc::clone(registry))
+        .with_state(Arc::clone(registry));
+    with_media_types(describe(confluent, "registry"), V1, V1).merge(describe(own, "admin"))
 }
 
 fn routes_of_context() -> OpenApiRouter<Arc<Registry>> {
@@ -77,7 +82,7 @@ async fn with_media_type(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let offers = [shapes::V1, "application/vnd.schemaregistry+json", reply::JSON];
+    let offers = [V1, "application/vnd.schemaregistry+json", reply::JSON];
     let media_type = match negotiate(request.headers(), &offers) {
         Ok(media_type) => media_type,
         Err(error) => return reply::refuse(request, error, session.clock()),

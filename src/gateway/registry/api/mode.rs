@@ -58,15 +58,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 }
 
 /// Get the global mode
-#[utoipa::path(
-    get,
-    path = "/mode",
-    tag = "registry",
-    responses(
-        (status = 200, description = "The mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/mode",
+    responses((status = 200, description = "The mode", body = ModeResponse)))]
 async fn get_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -77,16 +70,8 @@ async fn get_global_mode(
 }
 
 /// Get the mode of a subject
-#[utoipa::path(
-    get,
-    path = "/mode/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path), DefaultQuery),
-    responses(
-        (status = 200, description = "The mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/mode/{subject}", params(("subject" = String, Path), DefaultQuery),
+    responses((status = 200, description = "The mode", body = ModeResponse)))]
 async fn get_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -97,17 +82,8 @@ async fn get_subject_mode(
 }
 
 /// Set the global mode
-#[utoipa::path(
-    put,
-    path = "/mode",
-    tag = "registry",
-    params(ForceQuery),
-    request_body(content = ModeUpdate, content_type = V1),
-    responses(
-        (status = 200, description = "The new mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(put, path = "/mode", params(ForceQuery), request_body = ModeUpdate,
+    responses((status = 200, description = "The new mode", body = ModeResponse)))]
 async fn set_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -119,17 +95,9 @@ async fn set_global_mode(
 }
 
 /// Set the mode of a subject
-#[utoipa::path(
-    put,
-    path = "/mode/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path), ForceQuery),
-    request_body(content = ModeUpdate, content_type = V1),
-    responses(
-        (status = 200, description = "The new mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(put, path = "/mode/{subject}", params(("subject" = String, Path), ForceQuery),
+    request_body = ModeUpdate,
+    responses((status = 200, description = "The new mode", body = ModeResponse)))]
 async fn set_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -141,16 +109,8 @@ async fn set_subject_mode(
 }
 
 /// Delete the global mode
-#[utoipa::path(
-    delete,
-    path = "/mode",
-    tag = "registry",
-    params(RecursiveQuery),
-    responses(
-        (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/mode", params(RecursiveQuery),
+    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
 async fn delete_global_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -161,16 +121,8 @@ async fn delete_global_mode(
 }
 
 /// Delete the mode of a subject
-#[utoipa::path(
-    delete,
-    path = "/mode/{subject}",
-    tag = "registry",
-    params(("subject" = String, Path), RecursiveQuery),
-    responses(
-        (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/mode/{subject}", params(("subject" = String, Path), RecursiveQuery),
+    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
 async fn delete_subject_mode(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::errors;
 use crate::store::Registry;
@@ -34,6 +35,15 @@ pub(super) struct SubjectPath {
     context: Option<String>,
     subject: Option<String>,
     version: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[expect(dead_code, reason = "it only describes the parameters that `SubjectPath` reads")]
+pub(super) struct VersionPath {
+    subject: String,
+    /// A number, or `latest` or -1
+    version: String,
 }
 
 impl ContextPath {

@@ -91,17 +91,10 @@ struct ContextId {
 }
 
 /// List the versions of all subjects
-#[utoipa::path(
-    get,
-    path = "/schemas",
-    tag = "registry",
+#[utoipa::path(get, path = "/schemas",
     params(PrefixQuery, ListQuery, DeletedQuery, UnusableQuery, PageQuery),
-    responses(
-        (status = 200, description = "By subject and version",
-            body = Vec<RegisteredSchema>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "By subject and version",
+        body = Vec<RegisteredSchema>)))]
 pub(super) async fn list_schemas(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -135,30 +128,15 @@ pub(super) async fn list_schemas(
 }
 
 /// List the types of schemas
-#[utoipa::path(
-    get,
-    path = "/schemas/types",
-    tag = "registry",
-    responses(
-        (status = 200, description = "The names", body = Vec<String>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/schemas/types",
+    responses((status = 200, description = "The names", body = Vec<String>)))]
 pub(super) async fn list_schema_types() -> Response {
     reply::json(V1, &[Format::Json, Format::Protobuf, Format::Avro])
 }
 
 /// Get a schema by GUID
-#[utoipa::path(
-    get,
-    path = "/schemas/guids/{guid}",
-    tag = "registry",
-    params(("guid" = String, Path), FormatQuery),
-    responses(
-        (status = 200, description = "The schema", body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/schemas/guids/{guid}", params(("guid" = String, Path), FormatQuery),
+    responses((status = 200, description = "The schema", body = RegisteredSchema)))]
 pub(super) async fn get_schema_by_guid(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -187,16 +165,8 @@ pub(super) async fn get_schema_by_guid(
 }
 
 /// List the ids that a GUID has
-#[utoipa::path(
-    get,
-    path = "/schemas/guids/{guid}/ids",
-    tag = "registry",
-    params(("guid" = String, Path)),
-    responses(
-        (status = 200, description = "By context", body = Vec<ContextId>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/schemas/guids/{guid}/ids", params(("guid" = String, Path)),
+    responses((status = 200, description = "By context", body = Vec<ContextId>)))]
 pub(super) async fn list_ids_of_guid(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -217,16 +187,8 @@ pub(super) async fn list_ids_of_guid(
 }
 
 /// Get a schema by id
-#[utoipa::path(
-    get,
-    path = "/schemas/ids/{id}",
-    tag = "registry",
-    params(("id" = i32, Path), IdQuery, FormatQuery),
-    responses(
-        (status = 200, description = "The schema", body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/schemas/ids/{id}", params(("id" = i32, Path), IdQuery, FormatQuery),
+    responses((status = 200, description = "The schema", body = RegisteredSchema)))]
 pub(super) async fn get_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -248,17 +210,10 @@ pub(super) async fn get_schema(
 }
 
 /// Get the text of a schema by id
-#[utoipa::path(
-    get,
-    path = "/schemas/ids/{id}/schema",
-    tag = "registry",
+#[utoipa::path(get, path = "/schemas/ids/{id}/schema",
     params(("id" = i32, Path), IdQuery, FormatQuery),
-    responses(
-        (status = 200, description = "The text, which for Protobuf is not JSON",
-            body = serde_json::Value, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "The text, which for Protobuf is not JSON",
+        body = serde_json::Value)))]
 pub(super) async fn get_schema_text(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -271,16 +226,9 @@ pub(super) async fn get_schema_text(
 }
 
 /// List the subjects that have a schema
-#[utoipa::path(
-    get,
-    path = "/schemas/ids/{id}/subjects",
-    tag = "registry",
+#[utoipa::path(get, path = "/schemas/ids/{id}/subjects",
     params(("id" = i32, Path), IdQuery, DeletedQuery, PageQuery),
-    responses(
-        (status = 200, description = "The names", body = Vec<String>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "The names", body = Vec<String>)))]
 pub(super) async fn list_subjects_of_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -295,17 +243,9 @@ pub(super) async fn list_subjects_of_schema(
 }
 
 /// List the versions that have a schema
-#[utoipa::path(
-    get,
-    path = "/schemas/ids/{id}/versions",
-    tag = "registry",
+#[utoipa::path(get, path = "/schemas/ids/{id}/versions",
     params(("id" = i32, Path), IdQuery, DeletedQuery, PageQuery),
-    responses(
-        (status = 200, description = "The versions",
-            body = Vec<SubjectVersion>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "The versions", body = Vec<SubjectVersion>)))]
 pub(super) async fn list_versions_of_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -13,7 +13,7 @@ use highwater_security::acl::Operation;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::paths::{ContextPath, SubjectPath};
+use super::paths::{ContextPath, SubjectPath, VersionPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
     SchemaRequest, UnusableQuery, V1, is_set, reply_with_names, reply_with_numbers, without_text,
@@ -72,16 +72,8 @@ pub(super) struct LookupQuery {
 }
 
 /// List the subjects
-#[utoipa::path(
-    get,
-    path = "/subjects",
-    tag = "registry",
-    params(PrefixQuery, DeletedQuery, PageQuery),
-    responses(
-        (status = 200, description = "The names", body = Vec<String>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/subjects", params(PrefixQuery, DeletedQuery, PageQuery),
+    responses((status = 200, description = "The names", body = Vec<String>)))]
 pub(super) async fn list_subjects(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -96,17 +88,10 @@ pub(super) async fn list_subjects(
 }
 
 /// Find the version of a subject that has a schema
-#[utoipa::path(
-    post,
-    path = "/subjects/{subject}",
-    tag = "registry",
+#[utoipa::path(post, path = "/subjects/{subject}",
     params(("subject" = String, Path), NormalizeQuery, DeletedQuery, FormatQuery),
-    request_body(content = SchemaRequest, content_type = V1),
-    responses(
-        (status = 200, description = "The version", body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    request_body = SchemaRequest,
+    responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn look_up_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -147,10 +132,7 @@ pub(super) async fn look_up_schema(
 }
 
 /// Find the latest version of a subject that has some properties in its metadata
-#[utoipa::path(
-    get,
-    path = "/subjects/{subject}/metadata",
-    tag = "registry",
+#[utoipa::path(get, path = "/subjects/{subject}/metadata",
     params(
         ("subject" = String, Path),
         ("key" = Option<Vec<String>>, Query, description = "The names of the properties"),
@@ -158,11 +140,7 @@ pub(super) async fn look_up_schema(
         DeletedQuery,
         FormatQuery,
     ),
-    responses(
-        (status = 200, description = "The version", body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn find_by_metadata(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -193,16 +171,9 @@ pub(super) async fn find_by_metadata(
 }
 
 /// Delete a subject
-#[utoipa::path(
-    delete,
-    path = "/subjects/{subject}",
-    tag = "registry",
+#[utoipa::path(delete, path = "/subjects/{subject}",
     params(("subject" = String, Path), DeleteQuery),
-    responses(
-        (status = 200, description = "The deleted versions", body = Vec<i32>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "The deleted versions", body = Vec<i32>)))]
 pub(super) async fn delete_subject(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -219,16 +190,9 @@ pub(super) async fn delete_subject(
 }
 
 /// List the versions of a subject
-#[utoipa::path(
-    get,
-    path = "/subjects/{subject}/versions",
-    tag = "registry",
+#[utoipa::path(get, path = "/subjects/{subject}/versions",
     params(("subject" = String, Path), DeletedQuery, VersionsQuery, PageQuery),
-    responses(
-        (status = 200, description = "In ascending order", body = Vec<i32>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+    responses((status = 200, description = "In ascending order", body = Vec<i32>)))]
 pub(super) async fn list_subject_versions(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -250,18 +214,10 @@ pub(super) async fn list_subject_versions(
 }
 
 /// Register a schema under a subject
-#[utoipa::path(
-    post,
-    path = "/subjects/{subject}/versions",
-    tag = "registry",
-    params(("subject" = String, Path), NormalizeQuery, FormatQuery),
-    request_body(content = SchemaRequest, content_type = V1),
-    responses(
-        (status = 200, description = "The new or existing version",
-            body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(post, path = "/subjects/{subject}/versions",
+    params(("subject" = String, Path), NormalizeQuery, FormatQuery), request_body = SchemaRequest,
+    responses((status = 200, description = "The new or existing version",
+        body = RegisteredSchema)))]
 pub(super) async fn register_schema(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -278,23 +234,9 @@ pub(super) async fn register_schema(
 }
 
 /// Get a version of a subject
-#[utoipa::path(
-    get,
-    path = "/subjects/{subject}/versions/{version}",
-    tag = "registry",
-    params(
-        ("subject" = String, Path),
-        ("version" = String, Path, description = "A number, or `latest` or -1"),
-        DeletedQuery,
-        AliasQuery,
-        FormatQuery,
-        UnusableQuery,
-    ),
-    responses(
-        (status = 200, description = "The version", body = RegisteredSchema, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/subjects/{subject}/versions/{version}",
+    params(VersionPath, DeletedQuery, AliasQuery, FormatQuery, UnusableQuery),
+    responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn get_subject_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -324,22 +266,10 @@ pub(super) async fn get_subject_version(
 }
 
 /// Get the text of a version of a subject
-#[utoipa::path(
-    get,
-    path = "/subjects/{subject}/versions/{version}/schema",
-    tag = "registry",
-    params(
-        ("subject" = String, Path),
-        ("version" = String, Path, description = "A number, or `latest` or -1"),
-        DeletedQuery,
-        FormatQuery,
-    ),
-    responses(
-        (status = 200, description = "The text, which for Protobuf is not JSON",
-            body = serde_json::Value, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/subjects/{subject}/versions/{version}/schema",
+    params(VersionPath, DeletedQuery, FormatQuery),
+    responses((status = 200, description = "The text, which for Protobuf is not JSON",
+        body = serde_json::Value)))]
 pub(super) async fn get_subject_version_text(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -352,21 +282,9 @@ pub(super) async fn get_subject_version_text(
 }
 
 /// List the schemas that refer to a version of a subject
-#[utoipa::path(
-    get,
-    path = "/subjects/{subject}/versions/{version}/referencedby",
-    tag = "registry",
-    params(
-        ("subject" = String, Path),
-        ("version" = String, Path, description = "A number, or `latest` or -1"),
-        DeletedQuery,
-        PageQuery,
-    ),
-    responses(
-        (status = 200, description = "Their ids", body = Vec<i32>, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(get, path = "/subjects/{subject}/versions/{version}/referencedby",
+    params(VersionPath, DeletedQuery, PageQuery),
+    responses((status = 200, description = "Their ids", body = Vec<i32>)))]
 pub(super) async fn list_referrers(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -381,20 +299,9 @@ pub(super) async fn list_referrers(
 }
 
 /// Delete a version of a subject
-#[utoipa::path(
-    delete,
-    path = "/subjects/{subject}/versions/{version}",
-    tag = "registry",
-    params(
-        ("subject" = String, Path),
-        ("version" = String, Path, description = "A number, or `latest` or -1"),
-        DeleteQuery,
-    ),
-    responses(
-        (status = 200, description = "The deleted version", body = i32, content_type = V1),
-        (status = "default", description = "An error", body = ApiError, content_type = V1),
-    ),
-)]
+#[utoipa::path(delete, path = "/subjects/{subject}/versions/{version}",
+    params(VersionPath, DeleteQuery),
+    responses((status = 200, description = "The deleted version", body = i32)))]
 pub(super) async fn delete_subject_version(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -60,16 +60,8 @@ struct SubjectSummary {
 }
 
 /// List the subjects of all contexts with their latest versions
-#[utoipa::path(
-    get,
-    path = "/api/v1/subjects",
-    tag = "admin",
-    params(SummariesQuery, Page),
-    responses(
-        (status = 200, description = "One page of subjects", body = SubjectPage),
-        (status = "default", description = "An error", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/api/v1/subjects", params(SummariesQuery, Page),
+    responses((status = 200, description = "One page of subjects", body = SubjectPage)))]
 pub(super) async fn list_subject_summaries(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,

@@ -9,6 +9,7 @@ mod tail;
 use std::sync::Arc;
 
 use highwater_gateway_registry::Registry;
+use highwater_gateway_service::http::description::describe;
 use highwater_gateway_service::http::{Context, Routes};
 use highwater_gateway_service::streams::StreamLimit;
 use utoipa_axum::router::OpenApiRouter;
@@ -26,8 +27,7 @@ pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
         .routes(routes!(produce::produce_shown_record))
         .routes(routes!(produce::get_example_record))
         .with_state(Arc::new(browser));
-    OpenApiRouter::new()
-        .routes(routes!(read::read_partition))
-        .with_state(Arc::clone(context))
-        .merge(browsing)
+    let reading =
+        OpenApiRouter::new().routes(routes!(read::read_partition)).with_state(Arc::clone(context));
+    describe(reading.merge(browsing), "reading")
 }

@@ -85,17 +85,12 @@ struct SchemaExample {
 }
 
 /// Produce a record as it is shown
-#[utoipa::path(
-    post,
-    path = "/api/v1/topics/{topic}/records",
-    tag = "reading",
-    params(("topic" = String, Path), ShownTopic),
-    request_body = PayloadRecord,
+#[utoipa::path(post, path = "/api/v1/topics/{topic}/records",
+    params(("topic" = String, Path), ShownTopic), request_body = PayloadRecord,
     responses(
         (status = 200, description = "Where the record was written", body = RecordPosition),
         (status = "default", description = "The record was refused", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn produce_shown_record(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,
@@ -142,16 +137,10 @@ pub(super) async fn produce_shown_record(
 }
 
 /// Make up a record from the topic's schemas
-#[utoipa::path(
-    get,
-    path = "/api/v1/topics/{topic}/example",
-    tag = "reading",
-    params(("topic" = String, Path)),
-    responses(
-        (status = 200, description = "A key and a value", body = RecordExample),
-        (status = "default", description = "The registry cannot be read", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/api/v1/topics/{topic}/example", responses(
+    (status = 200, description = "A key and a value", body = RecordExample),
+    (status = "default", description = "The registry cannot be read", body = ApiError),
+))]
 pub(super) async fn get_example_record(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,

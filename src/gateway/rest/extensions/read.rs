@@ -52,10 +52,7 @@ pub(super) enum IsolationLevel {
 }
 
 /// Read records from a partition
-#[utoipa::path(
-    get,
-    path = "/topics/{topic}/partitions/{partition}/records",
-    tag = "reading",
+#[utoipa::path(get, path = "/topics/{topic}/partitions/{partition}/records",
     params(("topic" = String, Path), ("partition" = i32, Path), ReadQuery),
     responses(
         (status = 200, description = "The records, possibly none", body = Vec<ConsumedRecord>,
@@ -65,8 +62,7 @@ pub(super) enum IsolationLevel {
                 ("Highwater-End-Offset" = i64, description = "The offset after the last readable one"),
             )),
         (status = "default", description = "The partition cannot be read", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn read_partition(
     Extension(session): Extension<Session>,
     State(context): State<Arc<Context>>,

@@ -81,16 +81,12 @@ enum StoppedBy {
 }
 
 /// Search a topic
-#[utoipa::path(
-    get,
-    path = "/api/v1/topics/{topic}/search",
-    tag = "reading",
+#[utoipa::path(get, path = "/api/v1/topics/{topic}/search",
     params(("topic" = String, Path), BrowseQuery, ViewQuery, SearchQuery),
     responses(
         (status = 200, description = "One page of matches", body = SearchPage),
         (status = "default", description = "The topic cannot be searched", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn search_topic(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,

@@ -62,10 +62,7 @@ pub(super) struct TailQuery {
 ///
 /// The events are `open`, `record`, `skipped`, `truncated`, `end` and `failure`, each with JSON as
 /// its data.
-#[utoipa::path(
-    get,
-    path = "/api/v1/topics/{topic}/tail",
-    tag = "reading",
+#[utoipa::path(get, path = "/api/v1/topics/{topic}/tail",
     params(
         ("topic" = String, Path),
         ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Overrides `cursor`"),
@@ -76,8 +73,7 @@ pub(super) struct TailQuery {
     responses(
         (status = 200, description = "Server-sent events", content_type = "text/event-stream"),
         (status = "default", description = "The stream cannot start", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn tail_topic(
     Extension(session): Extension<Session>,
     State(browser): State<Arc<Browser>>,

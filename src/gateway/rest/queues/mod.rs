@@ -12,12 +12,12 @@ use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::error::ApiError;
+use highwater_gateway_service::http::description::complete_description;
 use highwater_gateway_service::http::{Context, Routes};
 use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::conventions::complete_description;
 use super::measured;
 use super::renderer::ViewQuery;
 use super::shown::{Presenter, View};

@@ -14,16 +14,10 @@ use highwater_gateway_service::transactions::{Sent, Status, Transactions};
 use super::bodies::{BeginHalfMessage, HalfMessageSent, HalfMessageStatus, SendHalfMessage};
 
 /// Begin a transaction, optionally with records
-#[utoipa::path(
-    post,
-    path = "/api/v1/half-messages",
-    tag = "transactions",
-    request_body = BeginHalfMessage,
-    responses(
-        (status = 200, description = "The transaction is open", body = HalfMessageSent),
-        (status = "default", description = "It has not begun, or is rolled back", body = ApiError),
-    ),
-)]
+#[utoipa::path(post, path = "/api/v1/half-messages", request_body = BeginHalfMessage, responses(
+    (status = 200, description = "The transaction is open", body = HalfMessageSent),
+    (status = "default", description = "It has not begun, or is rolled back", body = ApiError),
+))]
 pub(super) async fn begin_half_message(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -34,17 +28,11 @@ pub(super) async fn begin_half_message(
 }
 
 /// Add records to a transaction
-#[utoipa::path(
-    post,
-    path = "/api/v1/half-messages/{id}/records",
-    tag = "transactions",
-    params(("id" = String, Path)),
-    request_body = SendHalfMessage,
+#[utoipa::path(post, path = "/api/v1/half-messages/{id}/records", request_body = SendHalfMessage,
     responses(
         (status = 200, description = "All records are stored", body = HalfMessageSent),
         (status = "default", description = "None will be delivered", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn send_half_message(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -56,16 +44,10 @@ pub(super) async fn send_half_message(
 }
 
 /// Commit a transaction
-#[utoipa::path(
-    post,
-    path = "/api/v1/half-messages/{id}/commit",
-    tag = "transactions",
-    params(("id" = String, Path)),
-    responses(
-        (status = 200, description = "It is committed, now or earlier", body = HalfMessageStatus),
-        (status = "default", description = "40902 if it was rolled back", body = ApiError),
-    ),
-)]
+#[utoipa::path(post, path = "/api/v1/half-messages/{id}/commit", responses(
+    (status = 200, description = "It is committed, now or earlier", body = HalfMessageStatus),
+    (status = "default", description = "40902 if it was rolled back", body = ApiError),
+))]
 pub(super) async fn commit_half_message(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -75,16 +57,10 @@ pub(super) async fn commit_half_message(
 }
 
 /// Roll a transaction back
-#[utoipa::path(
-    post,
-    path = "/api/v1/half-messages/{id}/rollback",
-    tag = "transactions",
-    params(("id" = String, Path)),
-    responses(
-        (status = 200, description = "It is rolled back, now or earlier", body = HalfMessageStatus),
-        (status = "default", description = "40903 if it was committed", body = ApiError),
-    ),
-)]
+#[utoipa::path(post, path = "/api/v1/half-messages/{id}/rollback", responses(
+    (status = 200, description = "It is rolled back, now or earlier", body = HalfMessageStatus),
+    (status = "default", description = "40903 if it was committed", body = ApiError),
+))]
 pub(super) async fn roll_back_half_message(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,
@@ -94,16 +70,10 @@ pub(super) async fn roll_back_half_message(
 }
 
 /// Get the state of a transaction
-#[utoipa::path(
-    get,
-    path = "/api/v1/half-messages/{id}",
-    tag = "transactions",
-    params(("id" = String, Path)),
-    responses(
-        (status = 200, description = "The state", body = HalfMessageStatus),
-        (status = "default", description = "It is not known", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/api/v1/half-messages/{id}", responses(
+    (status = 200, description = "The state", body = HalfMessageStatus),
+    (status = "default", description = "It is not known", body = ApiError),
+))]
 pub(super) async fn get_half_message(
     Extension(session): Extension<Session>,
     State(transactions): State<Arc<Transactions>>,

@@ -61,16 +61,8 @@ struct PartitionOffsetRange {
 }
 
 /// List the brokers
-#[utoipa::path(
-    get,
-    path = "/brokers",
-    tag = "v2",
-    responses(
-        (status = 200, description = "The broker ids", body = BrokerIds,
-            content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "An error", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/brokers",
+    responses((status = 200, description = "The broker ids", body = BrokerIds)))]
 pub(super) async fn list_broker_ids(
     Extension(session): Extension<Session>,
     headers: HeaderMap,
@@ -80,16 +72,9 @@ pub(super) async fn list_broker_ids(
 }
 
 /// List the topics
-#[utoipa::path(
-    get,
-    path = "/topics",
-    tag = "v2",
-    responses(
-        (status = 200, description = "The sorted names, without internal topics",
-            body = Vec<String>, content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "An error", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/topics",
+    responses((status = 200, description = "The sorted names, without internal topics",
+        body = Vec<String>)))]
 pub(super) async fn list_topic_names(
     Extension(session): Extension<Session>,
     headers: HeaderMap,
@@ -102,17 +87,10 @@ pub(super) async fn list_topic_names(
 }
 
 /// Describe a topic
-#[utoipa::path(
-    get,
-    path = "/topics/{topic}",
-    tag = "v2",
-    params(("topic" = String, Path)),
-    responses(
-        (status = 200, description = "Its configs and partitions", body = TopicMetadata,
-            content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "40401 for an unknown topic", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/topics/{topic}", responses(
+    (status = 200, description = "Its configs and partitions", body = TopicMetadata),
+    (status = "default", description = "40401 for an unknown topic", body = ApiError),
+))]
 pub(super) async fn get_topic_metadata(
     Extension(session): Extension<Session>,
     Path(name): Path<String>,
@@ -135,17 +113,10 @@ pub(super) async fn get_topic_metadata(
 }
 
 /// Describe the partitions of a topic
-#[utoipa::path(
-    get,
-    path = "/topics/{topic}/partitions",
-    tag = "v2",
-    params(("topic" = String, Path)),
-    responses(
-        (status = 200, description = "The partitions", body = Vec<PartitionMetadata>,
-            content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "40401 for an unknown topic", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/topics/{topic}/partitions", responses(
+    (status = 200, description = "The partitions", body = Vec<PartitionMetadata>),
+    (status = "default", description = "40401 for an unknown topic", body = ApiError),
+))]
 pub(super) async fn list_partition_metadata(
     Extension(session): Extension<Session>,
     Path(topic): Path<String>,
@@ -159,17 +130,10 @@ pub(super) async fn list_partition_metadata(
 }
 
 /// Describe a partition
-#[utoipa::path(
-    get,
-    path = "/topics/{topic}/partitions/{partition}",
-    tag = "v2",
-    params(("topic" = String, Path), ("partition" = i32, Path)),
-    responses(
-        (status = 200, description = "Its leader and replicas", body = PartitionMetadata,
-            content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "40402 for an unknown partition", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/topics/{topic}/partitions/{partition}", responses(
+    (status = 200, description = "Its leader and replicas", body = PartitionMetadata),
+    (status = "default", description = "40402 for an unknown partition", body = ApiError),
+))]
 pub(super) async fn get_partition_metadata(
     Extension(session): Extension<Session>,
     Path((topic, partition)): Path<(String, i32)>,
@@ -179,17 +143,10 @@ pub(super) async fn get_partition_metadata(
 }
 
 /// Get the first and the end offset of a partition
-#[utoipa::path(
-    get,
-    path = "/topics/{topic}/partitions/{partition}/offsets",
-    tag = "v2",
-    params(("topic" = String, Path), ("partition" = i32, Path)),
-    responses(
-        (status = 200, description = "The offsets", body = PartitionOffsetRange,
-            content_type = "application/vnd.kafka.v2+json"),
-        (status = "default", description = "40402 for an unknown partition", body = ApiError),
-    ),
-)]
+#[utoipa::path(get, path = "/topics/{topic}/partitions/{partition}/offsets", responses(
+    (status = 200, description = "The offsets", body = PartitionOffsetRange),
+    (status = "default", description = "40402 for an unknown partition", body = ApiError),
+))]
 pub(super) async fn get_partition_offsets(
     Extension(session): Extension<Session>,
     Path((topic, partition)): Path<(String, i32)>,

@@ -10,16 +10,19 @@ use std::sync::Arc;
 
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::consumer::Consumers;
-use highwater_gateway_service::http::{Context, Routes};
+use highwater_gateway_service::http::description::{describe, with_media_types};
+use highwater_gateway_service::http::{Context, Routes, reply};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
+
+use crate::records::V2;
 
 pub fn routes(
     context: &Arc<Context>,
     consumers: &Arc<Consumers>,
     registry: &Arc<Registry>,
 ) -> Routes {
-    OpenApiRouter::new()
+    let routes = OpenApiRouter::new()
         .routes(routes!(metadata::list_broker_ids))
         .routes(routes!(metadata::list_topic_names))
         .routes(routes!(metadata::get_topic_metadata, produce::produce_to_topic))
@@ -27,5 +30,6 @@ pub fn routes(
         .routes(routes!(metadata::get_partition_metadata, produce::produce_to_partition))
         .routes(routes!(metadata::get_partition_offsets))
         .with_state(Arc::clone(registry))
-        .merge(consumers::routes(context, consumers, registry))
+        .merge(consumers::routes(context, consumers, registry));
+    with_media_types(describe(routes, "v2"), V2, reply::JSON)
 }

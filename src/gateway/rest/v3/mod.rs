@@ -7,9 +7,8 @@ pub mod resource;
 use std::sync::Arc;
 
 use highwater_gateway_registry::Registry;
+use highwater_gateway_service::http::description::complete_description;
 use highwater_gateway_service::http::{Context, Routes};
-
-use super::conventions::complete_description;
 
 pub fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
     let of_cluster = produce::routes(context, registry);

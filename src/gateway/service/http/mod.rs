@@ -3,6 +3,7 @@
 
 pub mod authentication;
 pub mod browsers;
+pub mod description;
 pub mod extract;
 pub mod links;
 pub mod quoted;

@@ -72,19 +72,11 @@ struct CreatedConsumerInstance {
 }
 
 /// Create a consumer instance
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}",
-    tag = "v2",
-    params(("group" = String, Path)),
-    request_body(content = Option<ConsumerInstanceConfig>,
-        content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}", request_body = Option<ConsumerInstanceConfig>,
     responses(
-        (status = 200, description = "The instance", body = CreatedConsumerInstance,
-            content_type = "application/vnd.kafka.v2+json"),
+        (status = 200, description = "The instance", body = CreatedConsumerInstance),
         (status = "default", description = "40902 if the name is taken", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn create_consumer(
     Extension(session): Extension<Session>,
     State(proxy): State<Arc<Proxy>>,
@@ -113,16 +105,11 @@ pub(super) async fn create_consumer(
 /// Delete a consumer instance
 ///
 /// With auto commit, it first commits the records that it has returned.
-#[utoipa::path(
-    delete,
-    path = "/consumers/{group}/instances/{instance}",
-    tag = "v2",
-    params(InstancePath),
+#[utoipa::path(delete, path = "/consumers/{group}/instances/{instance}", params(InstancePath),
     responses(
         (status = 204, description = "The instance has left its group"),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn delete_consumer(
     Extension(session): Extension<Session>,
     State(proxy): State<Arc<Proxy>>,

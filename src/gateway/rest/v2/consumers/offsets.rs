@@ -66,19 +66,13 @@ struct ConsumerTimestamp {
 }
 
 /// Commit offsets
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/offsets",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = Option<ConsumerCommitRequest>,
-        content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/offsets", params(InstancePath),
+    request_body = Option<ConsumerCommitRequest>,
     responses(
         (status = 200, description = "The offsets are durable. The array is empty.",
-            body = Vec<ConsumerOffset>, content_type = "application/vnd.kafka.v2+json"),
+            body = Vec<ConsumerOffset>),
         (status = "default", description = "40903 if the group refuses it", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn commit_consumer_offsets(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -103,19 +97,13 @@ pub(super) async fn commit_consumer_offsets(
 /// Get the committed offsets of the group
 ///
 /// Without a body, for the assigned partitions.
-#[utoipa::path(
-    get,
-    path = "/consumers/{group}/instances/{instance}/offsets",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = Option<ConsumerPartitions>,
-        content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(get, path = "/consumers/{group}/instances/{instance}/offsets", params(InstancePath),
+    request_body = Option<ConsumerPartitions>,
     responses(
         (status = 200, description = "The offsets of those partitions that have one",
-            body = ConsumerCommittedOffsets, content_type = "application/vnd.kafka.v2+json"),
+            body = ConsumerCommittedOffsets),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn get_consumer_offsets(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -142,17 +130,12 @@ pub(super) async fn get_consumer_offsets(
 }
 
 /// Seek to offsets or times
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/positions",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = ConsumerSeekRequest, content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/positions",
+    params(InstancePath), request_body = ConsumerSeekRequest,
     responses(
         (status = 204, description = "The next poll starts there"),
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn seek_consumer(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -173,17 +156,12 @@ pub(super) async fn seek_consumer(
 /// Seek to the beginning
 ///
 /// An empty list stands for all assigned partitions.
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/positions/beginning",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/positions/beginning",
+    params(InstancePath), request_body = ConsumerPartitions,
     responses(
         (status = 204, description = "The next poll starts there"),
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn seek_consumer_to_beginning(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -195,17 +173,12 @@ pub(super) async fn seek_consumer_to_beginning(
 /// Seek to the end
 ///
 /// An empty list stands for all assigned partitions.
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/positions/end",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/positions/end",
+    params(InstancePath), request_body = ConsumerPartitions,
     responses(
         (status = 204, description = "The next poll starts there"),
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn seek_consumer_to_end(
     Extension(session): Extension<Session>,
     instance: InUse,

@@ -45,10 +45,7 @@ pub(super) struct PollQuery {
 ///
 /// A poll acknowledges the records of the previous one. A record that is not in the instance's
 /// format fails one poll with 42203, and is then skipped.
-#[utoipa::path(
-    get,
-    path = "/consumers/{group}/instances/{instance}/records",
-    tag = "v2",
+#[utoipa::path(get, path = "/consumers/{group}/instances/{instance}/records",
     params(InstancePath, PollQuery),
     responses(
         (status = 200, description = "The records, possibly none", content(
@@ -60,8 +57,7 @@ pub(super) struct PollQuery {
             (Vec<ConsumerRecord> = "application/vnd.kafka.protobuf.v2+json"),
         )),
         (status = "default", description = "40601 if Accept names another format", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn poll_consumer(
     Extension(session): Extension<Session>,
     State(proxy): State<Arc<Proxy>>,

@@ -32,17 +32,12 @@ struct SubscribedTopics {
 /// Subscribe to topics
 ///
 /// The instance joins its group. This replaces a previous subscription of the same kind.
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/subscription",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = SubscriptionRequest, content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/subscription",
+    params(InstancePath), request_body = SubscriptionRequest,
     responses(
         (status = 204, description = "The instance is a member of its group"),
         (status = "default", description = "40903 after a manual assignment", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn subscribe_consumer(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -62,17 +57,13 @@ pub(super) async fn subscribe_consumer(
 }
 
 /// Get the subscribed topics
-#[utoipa::path(
-    get,
-    path = "/consumers/{group}/instances/{instance}/subscription",
-    tag = "v2",
+#[utoipa::path(get, path = "/consumers/{group}/instances/{instance}/subscription",
     params(InstancePath),
     responses(
         (status = 200, description = "The named topics, or those that match the pattern",
-            body = SubscribedTopics, content_type = "application/vnd.kafka.v2+json"),
+            body = SubscribedTopics),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn get_consumer_subscription(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -87,16 +78,12 @@ pub(super) async fn get_consumer_subscription(
 /// Unsubscribe
 ///
 /// The instance leaves its group, or gives up its manual assignment.
-#[utoipa::path(
-    delete,
-    path = "/consumers/{group}/instances/{instance}/subscription",
-    tag = "v2",
+#[utoipa::path(delete, path = "/consumers/{group}/instances/{instance}/subscription",
     params(InstancePath),
     responses(
         (status = 204, description = "The instance has no partitions"),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn unsubscribe_consumer(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -108,17 +95,12 @@ pub(super) async fn unsubscribe_consumer(
 /// Assign partitions manually
 ///
 /// The instance reads them without joining its group. This replaces a previous assignment.
-#[utoipa::path(
-    post,
-    path = "/consumers/{group}/instances/{instance}/assignments",
-    tag = "v2",
-    params(InstancePath),
-    request_body(content = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+#[utoipa::path(post, path = "/consumers/{group}/instances/{instance}/assignments",
+    params(InstancePath), request_body = ConsumerPartitions,
     responses(
         (status = 204, description = "The partitions are assigned"),
         (status = "default", description = "40903 after a subscription", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn assign_consumer(
     Extension(session): Extension<Session>,
     instance: InUse,
@@ -129,17 +111,13 @@ pub(super) async fn assign_consumer(
 }
 
 /// Get the assigned partitions
-#[utoipa::path(
-    get,
-    path = "/consumers/{group}/instances/{instance}/assignments",
-    tag = "v2",
+#[utoipa::path(get, path = "/consumers/{group}/instances/{instance}/assignments",
     params(InstancePath),
     responses(
         (status = 200, description = "The partitions, assigned manually or by the group",
-            body = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+            body = ConsumerPartitions),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn get_consumer_assignment(
     Extension(session): Extension<Session>,
     instance: InUse,

@@ -24,11 +24,7 @@ use super::format::{EmbeddedFormat, response_type};
 use crate::records::Base64;
 
 /// Produce records to a topic
-#[utoipa::path(
-    post,
-    path = "/topics/{topic}",
-    tag = "v2",
-    params(("topic" = String, Path)),
+#[utoipa::path(post, path = "/topics/{topic}",
     request_body(content(
         (ProduceRequest<Base64> = "application/vnd.kafka.binary.v2+json"),
         (ProduceRequest<String> = "application/vnd.kafka.text.v2+json"),
@@ -38,11 +34,9 @@ use crate::records::Base64;
         (ProduceRequest<AnyJson> = "application/vnd.kafka.protobuf.v2+json"),
     )),
     responses(
-        (status = 200, description = "The result of each record", body = ProduceResponse,
-            content_type = "application/vnd.kafka.v2+json"),
+        (status = 200, description = "The result of each record", body = ProduceResponse),
         (status = "default", description = "No record was written", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn produce_to_topic(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
@@ -53,11 +47,7 @@ pub(super) async fn produce_to_topic(
 }
 
 /// Produce records to a partition
-#[utoipa::path(
-    post,
-    path = "/topics/{topic}/partitions/{partition}",
-    tag = "v2",
-    params(("topic" = String, Path), ("partition" = i32, Path)),
+#[utoipa::path(post, path = "/topics/{topic}/partitions/{partition}",
     request_body(content(
         (ProduceRequest<Base64> = "application/vnd.kafka.binary.v2+json"),
         (ProduceRequest<String> = "application/vnd.kafka.text.v2+json"),
@@ -67,11 +57,9 @@ pub(super) async fn produce_to_topic(
         (ProduceRequest<AnyJson> = "application/vnd.kafka.protobuf.v2+json"),
     )),
     responses(
-        (status = 200, description = "The result of each record", body = ProduceResponse,
-            content_type = "application/vnd.kafka.v2+json"),
+        (status = 200, description = "The result of each record", body = ProduceResponse),
         (status = "default", description = "No record was written", body = ApiError),
-    ),
-)]
+    ))]
 pub(super) async fn produce_to_partition(
     Extension(session): Extension<Session>,
     State(registry): State<Arc<Registry>>,
