@@ -4,11 +4,11 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::{self, AclBinding, AclSelector};
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
+use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -66,5 +66,5 @@ pub(super) async fn list_acls(
         };
         AclPage { total, acls }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }

@@ -6,10 +6,10 @@ use axum::Extension;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_broker::telemetry::{ClientMetrics, Labels, Series, SeriesKind};
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::blocking;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Path;
+use highwater_gateway_service::http::reply;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -74,7 +74,7 @@ pub(super) async fn list_client_metrics(
             clients: stats.clients.iter().map(|instance| client(instance)).collect(),
         })
     });
-    measured::json(&session, overview.await?).await
+    reply::measured_json(&session, overview.await?).await
 }
 
 /// Get the latest metrics of a client
@@ -94,7 +94,7 @@ pub(super) async fn get_client_metrics(
         let series = found.series.iter().map(series).collect();
         Ok::<_, ApiError>(TelemetryClientDetails { client: client(found), series })
     });
-    measured::json(&session, details.await?).await
+    reply::measured_json(&session, details.await?).await
 }
 
 fn client(metrics: &ClientMetrics) -> TelemetryClient {

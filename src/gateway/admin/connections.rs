@@ -5,10 +5,10 @@ use axum::response::Response;
 use highwater_broker::activity::{ClientName, ConnectionStats};
 use highwater_broker::off_thread;
 use highwater_broker::session::{Reported, Session};
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
+use highwater_gateway_service::http::reply;
 use highwater_types::BrokerId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -93,7 +93,7 @@ pub(super) async fn list_connections(
         let connections = shown.into_iter().map(OpenConnection::of).collect();
         ConnectionPage { total, connections, missing_brokers: broker_ids(&missing_brokers) }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 fn cut(all: Vec<ConnectionStats>, order: ConnectionOrder, page: &Page) -> Vec<ConnectionStats> {

@@ -8,7 +8,6 @@ use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
@@ -18,6 +17,7 @@ use highwater_gateway_service::admin::reset::{
 };
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::reply;
 use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -172,7 +172,7 @@ pub(super) async fn list_group_lags(
         }
         GroupPage { total, groups }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 /// Get a consumer group with its members and the lag in each partition
@@ -226,7 +226,7 @@ pub(super) async fn get_group_details(
             partitions,
         }
     });
-    measured::json(&session, details.await).await
+    reply::measured_json(&session, details.await).await
 }
 
 /// Delete a consumer group that has no members
@@ -268,7 +268,7 @@ pub(super) async fn reset_group_offsets(
     let id = exact.id.unwrap_or(id);
     let (scopes, target, mode) = request.into_parts()?;
     let partitions = reset_offsets(&session, &id, scopes, target, mode).await?;
-    measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
+    reply::measured_json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
 }
 
 impl GroupResetResponse {

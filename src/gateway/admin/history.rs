@@ -11,10 +11,9 @@ use axum::response::Response;
 use highwater_broker::activity::{Busiest, Load, SAMPLE_INTERVAL, Sample, Traffic};
 use highwater_broker::off_thread;
 use highwater_broker::session::{Reported, Session};
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::Context;
 use highwater_gateway_service::http::extract::Query;
+use highwater_gateway_service::http::{Context, reply};
 use highwater_gateway_service::lag_history::LagSeries;
 use highwater_observe::DurationHistogram;
 use highwater_types::{BrokerId, Timestamp};
@@ -144,7 +143,7 @@ pub(super) async fn get_history(
         samples: value.into_iter().map(LoadSample::of).collect(),
         missing_brokers: broker_ids(&missing_brokers),
     };
-    measured::json(&session, history).await
+    reply::measured_json(&session, history).await
 }
 
 /// List the topics and clients with the highest rates in a period of the last 30 minutes
@@ -163,7 +162,7 @@ pub(super) async fn list_busiest(
             .collect(),
         missing_brokers: broker_ids(&missing_brokers),
     });
-    measured::json(&session, sources.await).await
+    reply::measured_json(&session, sources.await).await
 }
 
 /// Get the lag of groups and queues in the last 30 minutes
@@ -175,7 +174,8 @@ pub(super) async fn get_lag_history(
     Query(query): Query<LagQuery>,
 ) -> Result<Response, ApiError> {
     let groups = context.lag_history.series(&context.sessions, &session, query.group).await;
-    measured::json(&session, LagHistories { now_ms: session.clock().wall().get(), groups }).await
+    reply::measured_json(&session, LagHistories { now_ms: session.clock().wall().get(), groups })
+        .await
 }
 
 fn ranked<K>(loads: BTreeMap<K, Load>) -> impl Iterator<Item = (K, SourceLoad)> {

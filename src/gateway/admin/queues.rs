@@ -12,14 +12,13 @@ use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
 use highwater_config::share::is_share_config;
 use highwater_config::{DescribedConfig, Source};
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
 use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::Context;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::{Context, reply};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
 use highwater_gateway_service::queue::{change, check_group_id};
 use highwater_security::acl::Resource;
@@ -160,7 +159,7 @@ pub(super) async fn list_queues(
         }
         QueueList { total, queues }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 /// Describe a queue, its members and its partitions
@@ -196,7 +195,7 @@ pub(super) async fn get_queue(
         }
         QueueDetails { summary, authorized_operations, members, total, partitions }
     });
-    measured::json(&session, details.await).await
+    reply::measured_json(&session, details.await).await
 }
 
 /// Delete a queue that has no members, and its configs
@@ -222,7 +221,7 @@ pub(super) async fn get_queue_configs(
     check_group_id(&group)?;
     let all = configs::describe(&session, &ConfigOwner::Group(group))?.into_iter();
     let configs = all.filter(|config| is_share_config(&config.name)).map(QueueConfig::of);
-    measured::json(&session, QueueConfigs { configs: configs.collect() }).await
+    reply::measured_json(&session, QueueConfigs { configs: configs.collect() }).await
 }
 
 /// Change configs of a queue, which need not exist
@@ -257,7 +256,7 @@ pub(super) async fn reset_queue_offsets(
     let (scopes, target, mode) = request.into_parts()?;
     let receivers = &context.receivers;
     let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
-    measured::json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
+    reply::measured_json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
 }
 
 impl QueueSummary {

@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::quotas::{self, EntityQuotas};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Query};
+use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -46,7 +46,7 @@ pub(super) async fn list_quotas(
         let (total, quotas) = page.select(quotas, EntityQuotas::name);
         QuotaList { total, quotas }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 /// Set or remove quotas of one entity

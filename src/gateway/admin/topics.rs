@@ -6,13 +6,13 @@ use highwater_broker::session::{DescribableLogs, MetadataView, SCHEMAS_TOPIC, Se
 use highwater_broker::topics::is_internal;
 use highwater_config::share::accepts_dead_letters;
 use highwater_config::{Delivery, DescribedConfig, Overrides};
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::page::Page;
-use highwater_gateway_service::admin::topics::{PartitionDescription, TopicSummary};
-use highwater_gateway_service::admin::{blocking, offsets, topics};
+use highwater_gateway_service::admin::topics::{self, PartitionDescription, TopicSummary};
+use highwater_gateway_service::admin::{blocking, offsets};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::reply;
 use highwater_metadata::Topic;
 use highwater_security::acl::Resource;
 use highwater_types::PartitionIndex;
@@ -147,7 +147,7 @@ pub(super) async fn list_topic_usage(
     let logs = session.logs_for_describe(topics, Sizes::With).await;
     let listed =
         blocking(&session, move |session| list(session, &metadata, &logs, &query, &page)).await;
-    measured::json(&session, listed).await
+    reply::measured_json(&session, listed).await
 }
 
 impl TopicsQuery {
@@ -308,7 +308,7 @@ pub(super) async fn get_topic_usage(
         ),
         partitions,
     };
-    measured::json(&session, details).await
+    reply::measured_json(&session, details).await
 }
 
 /// Delete the records of partitions below an offset
@@ -329,5 +329,5 @@ pub(super) async fn delete_topic_records(
             start_offset: result.as_ref().ok().copied(),
             error: result.err(),
         });
-    measured::json(&session, RecordDeletionResults { partitions: partitions.collect() }).await
+    reply::measured_json(&session, RecordDeletionResults { partitions: partitions.collect() }).await
 }

@@ -5,11 +5,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
-use highwater_gateway_rest::measured;
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::admin::users::{self, User};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::reply;
 use highwater_security::Secret;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
@@ -57,7 +57,7 @@ pub(super) async fn list_users(
         let (total, users) = page.select(users, |user| user.name.clone());
         UserList { total, users }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 /// Create a SCRAM user, or change its password

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use highwater_broker::session::Session;
-use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 
 use super::errors;
@@ -93,19 +92,6 @@ impl Registry {
     ) -> Result<String, ApiError> {
         let subject = subject_name(name)?;
         self.query(session, |view| Ok(view.follow_alias(subject))).await
-    }
-
-    /// Runs a query that may visit every subject.
-    pub(super) async fn scan<T: Send + 'static>(
-        self: &Arc<Self>,
-        session: &Session,
-        scan: impl FnOnce(View<'_>) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        self.catch_up().await?;
-        let this = Arc::clone(self);
-        let session = session.clone();
-        let bytes = self.state().bytes();
-        Ok(compute(bytes, move || scan(View { state: &this.state(), session: &session })).await)
     }
 }
 

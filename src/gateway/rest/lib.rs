@@ -4,7 +4,6 @@
 
 mod compact;
 pub mod extensions;
-pub mod measured;
 pub mod queues;
 mod records;
 mod renderer;

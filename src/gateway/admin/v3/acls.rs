@@ -3,13 +3,13 @@
 use axum::extract::RawQuery;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use highwater_gateway_rest::measured;
 use highwater_gateway_rest::v3::request::{Body, Failure, Reply};
 use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList};
 use highwater_gateway_service::admin::acls::{self, AclBinding, AclSelector};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
 use highwater_gateway_service::http::links::Encoded;
+use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -88,7 +88,7 @@ pub(super) async fn v3_delete_acls(cluster: Cluster, Query(selector): Query<AclS
     }
     let deleted = acls::delete(&cluster.session, selector).await?;
     let data = deleted.iter().map(|binding| AclData::of(&cluster, binding)).collect();
-    Ok(measured::json(&cluster.session, DeletedAcls { data }).await?)
+    Ok(reply::measured_json(&cluster.session, DeletedAcls { data }).await?)
 }
 
 /// In a search, an empty name, principal or host matches every ACL.

@@ -33,10 +33,10 @@ pub(crate) type StreamReply<T> = Result<Response<BoxStream<Encoded<T>>>, Status>
 pub(crate) struct Call {
     pub(crate) session: Session,
     pub(crate) context: Arc<Context>,
-    peer: Peer,
+    pub(super) peer: Peer,
     pub(super) held: Arc<Held>,
     /// For the decoded request of a unary call.
-    _request_memory: Option<Arc<BytePermit>>,
+    pub(super) _request_memory: Option<Arc<BytePermit>>,
 }
 
 /// The requests of a stream.
@@ -53,15 +53,6 @@ pub(crate) struct Outbox<T> {
 }
 
 impl Call {
-    pub(super) fn new(
-        session: Session,
-        context: Arc<Context>,
-        peer: Peer,
-        held: Arc<Held>,
-    ) -> Self {
-        Self { session, context, peer, held, _request_memory: None }
-    }
-
     pub(super) fn of(extensions: &Extensions) -> Result<Self, Status> {
         extensions.get().cloned().ok_or_else(|| Status::internal("the route has no session"))
     }
@@ -144,13 +135,22 @@ impl Call {
         if bytes <= UNCOUNTED_BYTES_MAX {
             return Ok(Response::new(Encoded::new(encode())));
         }
+        Ok(Response::new(Encoded::new(self.encode_charged(bytes, Box::new(encode)).await?)))
+    }
+
+    /// Not generic, so that it is not compiled for each method.
+    async fn encode_charged(
+        &self,
+        bytes: usize,
+        encode: Box<dyn FnOnce() -> Vec<u8> + Send>,
+    ) -> Result<Vec<u8>, Status> {
         // tonic copies the message.
         let memory = self.response_memory(2 * bytes).await?;
         self.held.response.get_or_init(|| memory);
         let encoded = compute(bytes, encode).await;
         self.held.progress.add_queued(PREFIX_BYTES + encoded.len());
         self.watch_reader();
-        Ok(Response::new(Encoded::new(encoded)))
+        Ok(encoded)
     }
 
     async fn response_memory(&self, bytes: usize) -> Result<ResponsePermit, ApiError> {

@@ -26,7 +26,8 @@ use bytes::Bytes;
 use highwater_broker::ResponsePermit;
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::{Context, reply};
+use highwater_gateway_service::http::Context;
+use highwater_gateway_service::http::reply::{self, UNCOUNTED_BYTES_MAX};
 use highwater_gateway_service::streams::StreamPermit;
 use highwater_monitoring::connections::Peer;
 use tokio::sync::oneshot;
@@ -38,9 +39,6 @@ pub(super) use self::dispatch::{Method, Service, serve_stream, serve_unary};
 pub use self::first_message::{CallKind, FirstMessage, read_group};
 use self::inbound::Inbound;
 use self::outbound::{Outbound, Progress};
-
-/// A buffer or response up to this size is not charged to the memory budget.
-const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 /// The compression flag and the length in front of each message.
 const PREFIX_BYTES: usize = 5;
@@ -72,7 +70,7 @@ pub(super) async fn enter(
         return reply::refuse(request, error, session.clock());
     }
     let held = Arc::new(Held::default());
-    let call = Call::new(session, context, peer, Arc::clone(&held));
+    let call = Call { session, context, peer, held: Arc::clone(&held), _request_memory: None };
     let mut request = request.map(|body| Inbound::wrap(body, call.clone()));
     request.extensions_mut().insert(call);
     Outbound::wrap(next.run(request).await, held)

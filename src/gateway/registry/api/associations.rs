@@ -1,17 +1,12 @@
 //! Associations are not supported. Serializers take 404 to mean that a topic has none, and then use
 //! another subject.
 
-use std::sync::Arc;
-
-use axum::Extension;
-use axum::extract::State;
-use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Path;
 use highwater_log::RecordPart;
 use serde::Deserialize;
 
-use crate::store::Registry;
+use super::Access;
 use crate::{errors, rights};
 
 #[derive(Debug, Deserialize)]
@@ -20,13 +15,12 @@ pub(super) struct ResourcePath {
 }
 
 pub(super) async fn refuse_associations(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(ResourcePath { name }): Path<ResourcePath>,
 ) -> ApiError {
-    let is_stored = registry.query(&session, |view| Ok(view.state.has_association(&name)));
+    let is_stored = access.query(|view| Ok(view.state.has_association(&name)));
     match is_stored.await {
-        Ok(true) if rights::may_read(&session, &RecordPart::Value.subject_of(&name)) => {
+        Ok(true) if rights::may_read(&access.session, &RecordPart::Value.subject_of(&name)) => {
             errors::unsupported(&format!("associations, and _schemas has one for '{name}'"))
         }
         Ok(_) => ApiError::new(404, format_args!("'{name}' has no association")),

@@ -1,9 +1,5 @@
 //! `/compatibility`: checks a schema without registering it.
 
-use std::sync::Arc;
-
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
@@ -13,10 +9,10 @@ use highwater_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Access;
 use super::paths::{SubjectPath, VersionPath};
 use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set};
 use crate::candidate::Submission;
-use crate::store::Registry;
 use crate::store::model::SchemaVersion;
 use crate::{errors, rights};
 
@@ -40,19 +36,17 @@ struct CompatibilityVerdict {
     params(("subject" = String, Path), NormalizeQuery, VerboseQuery), request_body = SchemaRequest,
     responses((status = 200, description = "The verdict", body = CompatibilityVerdict)))]
 pub(super) async fn check_against_subject(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(verbose): Query<VerboseQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = readable(&registry, &session, &path).await?;
+    let subject = readable(&access, &path).await?;
     let (submission, _) = request.split(&normalize)?;
-    let earlier =
-        registry.query(&session, |view| Ok(view.state.live_versions(&subject).cloned().collect()));
+    let earlier = access.query(|view| Ok(view.state.live_versions(&subject).cloned().collect()));
     let earlier = earlier.await?;
-    verbose.reply(&session, check(&registry, &session, subject, submission, earlier).await).await
+    verbose.reply(&access.session, check(&access, subject, submission, earlier).await).await
 }
 
 /// Check a schema against one version of a subject
@@ -60,17 +54,16 @@ pub(super) async fn check_against_subject(
     params(VersionPath, NormalizeQuery, VerboseQuery), request_body = SchemaRequest,
     responses((status = 200, description = "The verdict", body = CompatibilityVerdict)))]
 pub(super) async fn check_against_version(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(verbose): Query<VerboseQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = readable(&registry, &session, &path).await?;
+    let subject = readable(&access, &path).await?;
     let (submission, _) = request.split(&normalize)?;
     let version = path.version()?;
-    let earlier = registry.query(&session, |view| match version {
+    let earlier = access.query(|view| match version {
         None => Ok(view.state.live_versions(&subject).next_back().cloned()),
         Some(version) => {
             let found = view.state.version(&subject, version).filter(|version| !version.is_deleted);
@@ -78,30 +71,25 @@ pub(super) async fn check_against_version(
         }
     });
     let earlier = earlier.await?.into_iter().collect();
-    verbose.reply(&session, check(&registry, &session, subject, submission, earlier).await).await
+    verbose.reply(&access.session, check(&access, subject, submission, earlier).await).await
 }
 
 /// Anything is compatible with a missing subject, so a hidden one must not look like one. The error
 /// is the same whether or not it exists.
-async fn readable(
-    registry: &Arc<Registry>,
-    session: &Session,
-    path: &SubjectPath,
-) -> Result<String, ApiError> {
-    let subject = path.subject(registry, session).await?;
-    rights::authorize(session, Operation::Describe, &subject)?;
+async fn readable(access: &Access, path: &SubjectPath) -> Result<String, ApiError> {
+    let subject = path.subject(access).await?;
+    rights::authorize(&access.session, Operation::Describe, &subject)?;
     Ok(subject)
 }
 
 async fn check(
-    registry: &Arc<Registry>,
-    session: &Session,
+    access: &Access,
     subject: String,
     submission: Submission,
     earlier: Vec<SchemaVersion>,
 ) -> Result<Vec<String>, ApiError> {
-    let candidate = registry.candidate(session, subject, submission).await?;
-    registry.check_compatibility(candidate, earlier).await
+    let candidate = access.registry.candidate(&access.session, subject, submission).await?;
+    access.registry.check_compatibility(candidate, earlier).await
 }
 
 impl VerboseQuery {

@@ -2,25 +2,35 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
 use highwater_security::acl::Operation;
+use serde::Deserialize;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::Access;
 use super::config_update::RegistryConfigUpdate;
 use super::paths::SubjectPath;
-use super::shapes::{DefaultQuery, ITEM_BYTES, LevelQuery, V1};
-use crate::changes::Alias;
+use super::shapes::{DefaultQuery, Flag, ITEM_BYTES, V1, is_set};
+use crate::changes::{self, Alias};
 use crate::queries::check_new_name;
 use crate::store::Registry;
 use crate::store::settings::Config;
-use crate::{changes, errors, rights};
+use crate::{errors, rights};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
+struct LevelQuery {
+    /// Delete the compatibility level, and keep the other settings.
+    #[param(value_type = Option<bool>)]
+    level_only: Option<Flag>,
+}
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
     OpenApiRouter::new()
@@ -32,36 +42,39 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 #[utoipa::path(get, path = "/config",
     responses((status = 200, description = "The config", body = Config)))]
 async fn get_global_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<DefaultQuery>,
+    access: Access,
+    path: Path<SubjectPath>,
+    query: Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_config(&registry, &session, path.scope()?, query).await
+    get_subject_config(access, path, query).await
 }
 
 /// Get the config of a subject
 #[utoipa::path(get, path = "/config/{subject}", params(("subject" = String, Path), DefaultQuery),
     responses((status = 200, description = "The config", body = Config)))]
 async fn get_subject_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_config(&registry, &session, path.scope()?, query).await
+    let subject = path.scope()?;
+    rights::authorize(&access.session, Operation::Describe, &subject)?;
+    let config = access.query(|view| match view.state.settings.configs.get(&subject) {
+        None if !query.falls_back(&subject) => Err(errors::no_config(&subject)),
+        _ => Ok(view.state.settings.effective_config(&subject)),
+    });
+    reply_with_config(&access.session, config.await?).await
 }
 
 /// Change the global config
 #[utoipa::path(put, path = "/config", request_body = RegistryConfigUpdate,
     responses((status = 200, description = "The request", body = RegistryConfigUpdate)))]
 async fn set_global_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Json(request): Json<RegistryConfigUpdate>,
+    access: Access,
+    path: Path<SubjectPath>,
+    request: Json<RegistryConfigUpdate>,
 ) -> Result<Response, ApiError> {
-    set_config(&registry, &session, path.scope()?, request).await
+    set_subject_config(access, path, request).await
 }
 
 /// Change the config of a subject
@@ -69,61 +82,14 @@ async fn set_global_config(
     request_body = RegistryConfigUpdate,
     responses((status = 200, description = "The request", body = RegistryConfigUpdate)))]
 async fn set_subject_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    Access { registry, session }: Access,
     Path(path): Path<SubjectPath>,
     Json(request): Json<RegistryConfigUpdate>,
 ) -> Result<Response, ApiError> {
-    set_config(&registry, &session, path.scope()?, request).await
-}
-
-/// Delete the global config
-#[utoipa::path(delete, path = "/config", params(LevelQuery),
-    responses((status = 200, description = "The previous config", body = Config)))]
-async fn delete_global_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<LevelQuery>,
-) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, path.scope()?, query).await
-}
-
-/// Delete the config of a subject
-#[utoipa::path(delete, path = "/config/{subject}", params(("subject" = String, Path), LevelQuery),
-    responses((status = 200, description = "The previous config", body = Config)))]
-async fn delete_subject_config(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<LevelQuery>,
-) -> Result<Response, ApiError> {
-    delete_config(&registry, &session, path.scope()?, query).await
-}
-
-async fn get_config(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    query: DefaultQuery,
-) -> Result<Response, ApiError> {
-    rights::authorize(session, Operation::Describe, &subject)?;
-    let config = registry.query(session, |view| match view.state.settings.configs.get(&subject) {
-        None if !query.falls_back(&subject) => Err(errors::no_config(&subject)),
-        _ => Ok(view.state.settings.effective_config(&subject)),
-    });
-    reply_with_config(session, config.await?).await
-}
-
-async fn set_config(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    request: RegistryConfigUpdate,
-) -> Result<Response, ApiError> {
+    let subject = path.scope()?;
     check_new_name(&subject)?;
-    rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let written = registry.write(session, move |registry| {
+    rights::authorize(&session, Operation::AlterConfigs, &subject)?;
+    let written = registry.write(&session, move |registry| {
         let alias = if request.names_alias() { Alias::Named } else { Alias::Kept };
         let confirmation = if request.names_level() {
             registry.state().confirmation_of_level(&subject)
@@ -143,19 +109,34 @@ async fn set_config(
         Ok((records, (request, bytes)))
     });
     let (request, bytes) = written.await?;
-    reply::large_json(session, V1, ITEM_BYTES + bytes, move || request).await
+    reply::large_json(&session, V1, ITEM_BYTES + bytes, move || request).await
 }
 
-async fn delete_config(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    query: LevelQuery,
+/// Delete the global config
+#[utoipa::path(delete, path = "/config", params(LevelQuery),
+    responses((status = 200, description = "The previous config", body = Config)))]
+async fn delete_global_config(
+    access: Access,
+    path: Path<SubjectPath>,
+    query: Query<LevelQuery>,
 ) -> Result<Response, ApiError> {
-    rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    let delete = if query.is_set() { changes::delete_level } else { changes::delete_config };
-    let old = registry.write(session, move |registry| delete(&registry.state(), subject)).await?;
-    reply_with_config(session, old).await
+    delete_subject_config(access, path, query).await
+}
+
+/// Delete the config of a subject
+#[utoipa::path(delete, path = "/config/{subject}", params(("subject" = String, Path), LevelQuery),
+    responses((status = 200, description = "The previous config", body = Config)))]
+async fn delete_subject_config(
+    Access { registry, session }: Access,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<LevelQuery>,
+) -> Result<Response, ApiError> {
+    let subject = path.scope()?;
+    rights::authorize(&session, Operation::AlterConfigs, &subject)?;
+    let delete =
+        if is_set(query.level_only) { changes::delete_level } else { changes::delete_config };
+    let old = registry.write(&session, move |registry| delete(&registry.state(), subject)).await?;
+    reply_with_config(&session, old).await
 }
 
 async fn reply_with_config(session: &Session, config: Config) -> Result<Response, ApiError> {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::session::Session;
@@ -15,10 +14,10 @@ use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
 
+use super::Access;
 use super::paths::ContextPath;
 use super::shapes::{PageQuery, V1, reply_with_names};
 use crate::queries::View;
-use crate::store::Registry;
 use crate::store::names::{DEFAULT_CONTEXT, context_name};
 use crate::{changes, rights};
 
@@ -35,8 +34,7 @@ pub(super) struct ContextQuery {
     responses((status = 200, description = "The names, such as `.lab`; the default context is `.`",
         body = Vec<String>)))]
 pub(super) async fn list_contexts(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Query(query): Query<ContextQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
@@ -45,15 +43,14 @@ pub(super) async fn list_contexts(
         let names = [DEFAULT_CONTEXT].into_iter().chain(view.contexts()).map(context_name);
         page.of(names.filter(|name| name.starts_with(&prefix)).map(Arc::from))
     };
-    reply_with_names(&session, registry.scan(&session, list).await?).await
+    reply_with_names(&access.session, access.scan(list).await?).await
 }
 
 /// Delete a context that has no subjects
 #[utoipa::path(delete, path = "/contexts/{context}", params(("context" = String, Path)),
     responses((status = 204, description = "It is no longer listed")))]
 pub(super) async fn delete_context(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    Access { registry, session }: Access,
     Path(path): Path<ContextPath>,
 ) -> Result<StatusCode, ApiError> {
     let context = path.context()?.unwrap_or_default();

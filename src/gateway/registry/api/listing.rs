@@ -12,9 +12,10 @@ use highwater_broker::ResponsePermit;
 use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
+use highwater_gateway_service::http::reply::memory_for;
 use highwater_observe::warn;
 
-use super::shapes::{ITEM_BYTES, RegisteredSchema, response_memory, without_text};
+use super::shapes::{ITEM_BYTES, RegisteredSchema, without_text};
 use crate::store::model::SchemaVersion;
 use crate::store::{Registry, TextError};
 
@@ -48,7 +49,7 @@ pub(super) async fn reply(
     versions: Vec<SchemaVersion>,
     aliases: Aliases,
 ) -> Result<Response, ApiError> {
-    let memory = response_memory(session, memory_bytes(&versions, &aliases)).await?;
+    let memory = memory_for(session, memory_bytes(&versions, &aliases)).await?;
     let mut listing = Listing {
         registry,
         versions: versions.into_iter(),

@@ -17,12 +17,15 @@ mod summaries;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts, Request};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{any, get};
 use highwater_broker::session::Session;
+use highwater_gateway_service::compute;
+use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::description::{describe, with_media_types};
 use highwater_gateway_service::http::extract::{self, negotiate};
 use highwater_gateway_service::http::{Routes, reply};
@@ -32,6 +35,14 @@ use utoipa_axum::routes;
 use self::shapes::V1;
 use super::errors;
 use super::store::Registry;
+use crate::queries::View;
+
+/// The registry, and the session of the request.
+#[derive(Clone)]
+struct Access {
+    registry: Arc<Registry>,
+    session: Session,
+}
 
 pub fn routes(registry: &Arc<Registry>) -> Routes {
     // The description lists each route once.
@@ -94,4 +105,38 @@ async fn with_media_type(
     let mut response = next.run(request).await;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
+}
+
+impl Access {
+    async fn query<T>(
+        &self,
+        query: impl FnOnce(View<'_>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        self.registry.query(&self.session, query).await
+    }
+
+    /// Runs a query that may visit every subject.
+    async fn scan<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce(View<'_>) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.registry.catch_up().await?;
+        let Self { registry, session } = self.clone();
+        let bytes = registry.state().bytes();
+        Ok(compute(bytes, move || scan(View { state: &registry.state(), session: &session })).await)
+    }
+}
+
+impl FromRequestParts<Arc<Registry>> for Access {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Arc<Registry>,
+    ) -> Result<Self, ApiError> {
+        Ok(Self {
+            registry: Arc::clone(state),
+            session: extract::from_middleware(&parts.extensions)?,
+        })
+    }
 }

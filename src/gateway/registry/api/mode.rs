@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
-use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
@@ -15,6 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::Access;
 use super::paths::SubjectPath;
 use super::shapes::{DefaultQuery, Flag, V1, is_set, parse_name};
 use crate::changes::{self, Existing};
@@ -61,37 +59,43 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
 #[utoipa::path(get, path = "/mode",
     responses((status = 200, description = "The mode", body = ModeResponse)))]
 async fn get_global_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<DefaultQuery>,
+    access: Access,
+    path: Path<SubjectPath>,
+    query: Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_mode(&registry, &session, path.scope()?, query).await
+    get_subject_mode(access, path, query).await
 }
 
 /// Get the mode of a subject
 #[utoipa::path(get, path = "/mode/{subject}", params(("subject" = String, Path), DefaultQuery),
     responses((status = 200, description = "The mode", body = ModeResponse)))]
 async fn get_subject_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(query): Query<DefaultQuery>,
 ) -> Result<Response, ApiError> {
-    get_mode(&registry, &session, path.scope()?, query).await
+    let subject = path.scope()?;
+    rights::authorize(&access.session, Operation::Describe, &subject)?;
+    let mode = access.query(|view| {
+        let settings = &view.state.settings;
+        if query.falls_back(&subject) {
+            return Ok(settings.effective_mode(&subject));
+        }
+        settings.modes.get(&subject).copied().ok_or_else(|| errors::no_mode(&subject))
+    });
+    Ok(reply::json(V1, &ModeResponse { mode: mode.await? }))
 }
 
 /// Set the global mode
 #[utoipa::path(put, path = "/mode", params(ForceQuery), request_body = ModeUpdate,
     responses((status = 200, description = "The new mode", body = ModeResponse)))]
 async fn set_global_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<ForceQuery>,
-    Json(request): Json<ModeUpdate>,
+    access: Access,
+    path: Path<SubjectPath>,
+    query: Query<ForceQuery>,
+    request: Json<ModeUpdate>,
 ) -> Result<Response, ApiError> {
-    set_mode(&registry, &session, path.scope()?, query, request).await
+    set_subject_mode(access, path, query, request).await
 }
 
 /// Set the mode of a subject
@@ -99,74 +103,20 @@ async fn set_global_mode(
     request_body = ModeUpdate,
     responses((status = 200, description = "The new mode", body = ModeResponse)))]
 async fn set_subject_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    Access { registry, session }: Access,
     Path(path): Path<SubjectPath>,
     Query(query): Query<ForceQuery>,
     Json(request): Json<ModeUpdate>,
 ) -> Result<Response, ApiError> {
-    set_mode(&registry, &session, path.scope()?, query, request).await
-}
-
-/// Delete the global mode
-#[utoipa::path(delete, path = "/mode", params(RecursiveQuery),
-    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
-async fn delete_global_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<RecursiveQuery>,
-) -> Result<Response, ApiError> {
-    delete_mode(&registry, &session, path.scope()?, query).await
-}
-
-/// Delete the mode of a subject
-#[utoipa::path(delete, path = "/mode/{subject}", params(("subject" = String, Path), RecursiveQuery),
-    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
-async fn delete_subject_mode(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
-    Path(path): Path<SubjectPath>,
-    Query(query): Query<RecursiveQuery>,
-) -> Result<Response, ApiError> {
-    delete_mode(&registry, &session, path.scope()?, query).await
-}
-
-async fn get_mode(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    query: DefaultQuery,
-) -> Result<Response, ApiError> {
-    rights::authorize(session, Operation::Describe, &subject)?;
-    let mode = registry.query(session, |view| match query.falls_back(&subject) {
-        true => Ok(view.state.settings.effective_mode(&subject)),
-        false => view
-            .state
-            .settings
-            .modes
-            .get(&subject)
-            .copied()
-            .ok_or_else(|| errors::no_mode(&subject)),
-    });
-    Ok(reply::json(V1, &ModeResponse { mode: mode.await? }))
-}
-
-async fn set_mode(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    query: ForceQuery,
-    request: ModeUpdate,
-) -> Result<Response, ApiError> {
+    let subject = path.scope()?;
     check_new_name(&subject)?;
-    rights::authorize(session, Operation::AlterConfigs, &subject)?;
+    rights::authorize(&session, Operation::AlterConfigs, &subject)?;
     let mode = request.mode.as_deref().and_then(parse_name).ok_or_else(errors::invalid_mode)?;
     if mode == Mode::Import {
-        rights::authorize_import(session)?;
+        rights::authorize_import(&session)?;
     }
     let existing = if is_set(query.force) { Existing::Keep } else { Existing::Refuse };
-    let written = registry.write(session, move |registry| {
+    let written = registry.write(&session, move |registry| {
         if subject != DEFAULT_CONTEXT && !registry.state().settings.modes.contains_key(&subject) {
             registry.check_capacity(subject.len())?;
         }
@@ -175,22 +125,40 @@ async fn set_mode(
     written.await.map(|()| reply::json(V1, &ModeResponse { mode }))
 }
 
-async fn delete_mode(
-    registry: &Arc<Registry>,
-    session: &Session,
-    subject: String,
-    query: RecursiveQuery,
+/// Delete the global mode
+#[utoipa::path(delete, path = "/mode", params(RecursiveQuery),
+    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
+async fn delete_global_mode(
+    access: Access,
+    path: Path<SubjectPath>,
+    query: Query<RecursiveQuery>,
 ) -> Result<Response, ApiError> {
-    rights::authorize(session, Operation::AlterConfigs, &subject)?;
+    delete_subject_mode(access, path, query).await
+}
+
+/// Delete the mode of a subject
+#[utoipa::path(delete, path = "/mode/{subject}", params(("subject" = String, Path), RecursiveQuery),
+    responses((status = 200, description = "The previous mode", body = ModeResponse)))]
+async fn delete_subject_mode(
+    Access { registry, session }: Access,
+    Path(path): Path<SubjectPath>,
+    Query(query): Query<RecursiveQuery>,
+) -> Result<Response, ApiError> {
+    let subject = path.scope()?;
+    rights::authorize(&session, Operation::AlterConfigs, &subject)?;
     let caller = session.clone();
-    let deleted = registry.write(session, move |registry| {
+    let deleted = registry.write(&session, move |registry| {
         let state = registry.state();
-        let scopes = state.settings.modes.keys().filter(|_| is_set(query.recursive));
-        let is_within = |scope: &&String| **scope != subject && names::contains(&subject, scope);
-        let within: Vec<_> = scopes.filter(is_within).cloned().collect();
-        within
-            .iter()
-            .try_for_each(|scope| rights::authorize(&caller, Operation::AlterConfigs, scope))?;
+        let mut within = Vec::new();
+        if is_set(query.recursive) {
+            let scopes = state.settings.modes.keys();
+            for scope in
+                scopes.filter(|scope| **scope != subject && names::contains(&subject, scope))
+            {
+                rights::authorize(&caller, Operation::AlterConfigs, scope)?;
+                within.push(scope.clone());
+            }
+        }
         changes::delete_mode(&state, subject, within)
     });
     Ok(reply::json(V1, &ModeResponse { mode: deleted.await? }))

@@ -1,15 +1,12 @@
 //! The parameters in paths. Every route also exists below `/contexts/{context}`, where its names
 //! are in that context unless they have their own.
 
-use std::sync::Arc;
-
-use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::Access;
 use crate::errors;
-use crate::store::Registry;
 use crate::store::names::{self, DEFAULT_CONTEXT};
 
 #[derive(Debug, Deserialize)]
@@ -77,12 +74,8 @@ impl SubjectPath {
     }
 
     /// Follows an alias.
-    pub(super) async fn subject(
-        &self,
-        registry: &Arc<Registry>,
-        session: &Session,
-    ) -> Result<String, ApiError> {
-        registry.subject(session, &self.scope()?).await
+    pub(super) async fn subject(&self, access: &Access) -> Result<String, ApiError> {
+        access.registry.subject(&access.session, &self.scope()?).await
     }
 
     /// Returns `None` for the latest version.

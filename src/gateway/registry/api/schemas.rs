@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
-use highwater_broker::session::Session;
 use highwater_gateway_schema::Format;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Path, Query};
@@ -15,6 +12,7 @@ use highwater_log::{Guid, Route, SchemaId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Access;
 use super::listing::{self, Aliases};
 use super::paths::{ContextPath, GuidPath, IdPath};
 use super::shapes::{
@@ -23,7 +21,6 @@ use super::shapes::{
 };
 use crate::queries::{Deleted, View};
 use crate::resolve::IdLookup;
-use crate::store::Registry;
 use crate::store::model::SchemaVersion;
 use crate::store::names::{self, DEFAULT_CONTEXT};
 use crate::{errors, rights};
@@ -96,8 +93,7 @@ struct ContextId {
     responses((status = 200, description = "By subject and version",
         body = Vec<RegisteredSchema>)))]
 pub(super) async fn list_schemas(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<ContextPath>,
     Query(selection): Query<SelectionQuery>,
     Query(query): Query<ListQuery>,
@@ -109,7 +105,7 @@ pub(super) async fn list_schemas(
     }
     let prefix = selection.prefix.prefix(&path)?;
     let deleted = selection.deleted.filter();
-    let found = registry.scan(&session, move |view| {
+    let found = access.scan(move |view| {
         let versions = view.subjects(&prefix, Deleted::Included).flat_map(|subject| {
             let mut versions =
                 view.state.versions(subject).filter(|version| deleted.admits(version));
@@ -124,7 +120,7 @@ pub(super) async fn list_schemas(
         (page.of(versions.filter(is_listed).cloned()), aliases)
     });
     let (found, aliases) = found.await?;
-    listing::reply(registry, &session, found, aliases).await
+    listing::reply(access.registry, &access.session, found, aliases).await
 }
 
 /// List the types of schemas
@@ -138,8 +134,7 @@ pub(super) async fn list_schema_types() -> Response {
 #[utoipa::path(get, path = "/schemas/guids/{guid}", params(("guid" = String, Path), FormatQuery),
     responses((status = 200, description = "The schema", body = RegisteredSchema)))]
 pub(super) async fn get_schema_by_guid(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<GuidPath>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
@@ -153,7 +148,7 @@ pub(super) async fn get_schema_by_guid(
         let own = own.find(|version| view.may_read(version));
         own.map_or_else(|| view.by_id(anywhere), Ok).cloned()
     };
-    let found = registry.query(&session, find).await?;
+    let found = access.query(find).await?;
     let definition = Arc::clone(&found.definition);
     let adjust = move |schema: &mut RegisteredSchema| {
         schema.qualify_references(&definition.context, &context);
@@ -161,15 +156,14 @@ pub(super) async fn get_schema_by_guid(
         schema.version = None;
         schema.id = None;
     };
-    format.reply(&registry, &session, found, adjust).await
+    format.reply(&access, found, Box::new(adjust)).await
 }
 
 /// List the ids that a GUID has
 #[utoipa::path(get, path = "/schemas/guids/{guid}/ids", params(("guid" = String, Path)),
     responses((status = 200, description = "By context", body = Vec<ContextId>)))]
 pub(super) async fn list_ids_of_guid(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<GuidPath>,
 ) -> Result<Response, ApiError> {
     let guid = parse_guid(&path)?;
@@ -181,24 +175,23 @@ pub(super) async fn list_ids_of_guid(
         let versions = view.state.versions_anywhere(guid).filter(|version| view.may_read(version));
         BTreeSet::from_iter(versions.map(shape))
     };
-    let ids = registry.scan(&session, list).await?;
+    let ids = access.scan(list).await?;
     let bytes = ids.iter().map(|id| ITEM_BYTES + id.context.len()).sum();
-    reply::large_json(&session, V1, bytes, move || ids).await
+    reply::large_json(&access.session, V1, bytes, move || ids).await
 }
 
 /// Get a schema by id
 #[utoipa::path(get, path = "/schemas/ids/{id}", params(("id" = i32, Path), IdQuery, FormatQuery),
     responses((status = 200, description = "The schema", body = RegisteredSchema)))]
 pub(super) async fn get_schema(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let found = query.find(&registry, &session, &path).await?;
+    let found = query.find(&access, &path).await?;
     let max_id = is_set(query.fetch_max_id)
-        .then(|| registry.state().ids(&found.definition.context).max_id());
+        .then(|| access.registry.state().ids(&found.definition.context).max_id());
     let scope = path.scope(query.subject.as_deref())?;
     let definition = Arc::clone(&found.definition);
     let adjust = move |schema: &mut RegisteredSchema| {
@@ -206,7 +199,7 @@ pub(super) async fn get_schema(
         schema.id = None;
         schema.max_id = max_id;
     };
-    format.reply(&registry, &session, found, adjust).await
+    format.reply(&access, found, Box::new(adjust)).await
 }
 
 /// Get the text of a schema by id
@@ -215,14 +208,13 @@ pub(super) async fn get_schema(
     responses((status = 200, description = "The text, which for Protobuf is not JSON",
         body = serde_json::Value)))]
 pub(super) async fn get_schema_text(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let definition = query.find(&registry, &session, &path).await?.definition;
-    format.reply_with_text(&registry, &session, &definition).await
+    let definition = query.find(&access, &path).await?.definition;
+    format.reply_with_text(&access, &definition).await
 }
 
 /// List the subjects that have a schema
@@ -230,16 +222,16 @@ pub(super) async fn get_schema_text(
     params(("id" = i32, Path), IdQuery, DeletedQuery, PageQuery),
     responses((status = 200, description = "The names", body = Vec<String>)))]
 pub(super) async fn list_subjects_of_schema(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let mut found = query.versions(&registry, &session, &path, deleted.filter()).await?;
+    let mut found = query.versions(&access, &path, deleted.filter()).await?;
     found.dedup_by(|a, b| a.subject == b.subject);
-    reply_with_names(&session, page.of(found.into_iter().map(|version| version.subject))).await
+    reply_with_names(&access.session, page.of(found.into_iter().map(|version| version.subject)))
+        .await
 }
 
 /// List the versions that have a schema
@@ -247,43 +239,36 @@ pub(super) async fn list_subjects_of_schema(
     params(("id" = i32, Path), IdQuery, DeletedQuery, PageQuery),
     responses((status = 200, description = "The versions", body = Vec<SubjectVersion>)))]
 pub(super) async fn list_versions_of_schema(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<IdPath>,
     Query(query): Query<IdQuery>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let found = query.versions(&registry, &session, &path, deleted.filter()).await?;
+    let found = query.versions(&access, &path, deleted.filter()).await?;
     let found = page.of(found.into_iter());
     let bytes = found.iter().map(|version| ITEM_BYTES + version.subject.len()).sum();
     let shape = |version: SchemaVersion| SubjectVersion {
         subject: version.subject.to_string(),
         version: version.version,
     };
-    reply::large_json(&session, V1, bytes, move || found.into_iter().map(shape).collect::<Vec<_>>())
-        .await
+    reply::large_json(&access.session, V1, bytes, move || {
+        found.into_iter().map(shape).collect::<Vec<_>>()
+    })
+    .await
 }
 
 impl ListQuery {
     fn has_wanted_rule(&self, version: &SchemaVersion) -> bool {
-        self.rule_type.as_deref().filter(|wanted| !wanted.is_empty()).is_none_or(|wanted| {
-            version
-                .definition
-                .contract
-                .parse()
-                .is_ok_and(|contract| contract.has_rule_of_type(wanted))
-        })
+        let wanted = self.rule_type.as_deref().unwrap_or_default();
+        let contract = &version.definition.contract;
+        wanted.is_empty()
+            || contract.parse().is_ok_and(|contract| contract.has_rule_of_type(wanted))
     }
 }
 
 impl IdQuery {
-    async fn find(
-        &self,
-        registry: &Arc<Registry>,
-        session: &Session,
-        path: &IdPath,
-    ) -> Result<SchemaVersion, ApiError> {
+    async fn find(&self, access: &Access, path: &IdPath) -> Result<SchemaVersion, ApiError> {
         let scope = path.scope(self.subject.as_deref())?;
         let id = SchemaId::Number(path.id);
         let lookup = IdLookup { id, scope: &scope, origin: self.origin.as_deref() };
@@ -295,22 +280,21 @@ impl IdQuery {
             }
             Ok(found.clone())
         };
-        registry.query(session, find).await
+        access.query(find).await
     }
 
     async fn versions(
         &self,
-        registry: &Arc<Registry>,
-        session: &Session,
+        access: &Access,
         path: &IdPath,
         deleted: Deleted,
     ) -> Result<Vec<SchemaVersion>, ApiError> {
-        let SchemaVersion { id, definition, .. } = self.find(registry, session, path).await?;
+        let SchemaVersion { id, definition, .. } = self.find(access, path).await?;
         let collect = move |view: View<'_>| {
             let versions = view.versions_with_id(&definition.context, id);
             versions.filter(|version| deleted.admits(version)).cloned().collect()
         };
-        registry.scan(session, collect).await
+        access.scan(collect).await
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::response::Response;
-use highwater_broker::ResponsePermit;
 use highwater_broker::session::Session;
 use highwater_gateway_schema::{Format, SCHEMA_BYTES_MAX, Schema};
 use highwater_gateway_service::compute;
@@ -16,6 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use super::Access;
 use super::paths::ContextPath;
 use crate::candidate::Submission;
 use crate::errors;
@@ -100,7 +100,7 @@ pub(super) struct RegisteredSchema {
 
 /// A boolean parameter. Clients spell it in any case, and Python's with a capital.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Flag(pub(super) bool);
+pub(super) struct Flag(bool);
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -208,7 +208,7 @@ impl SchemaRequest {
             _ => WantedVersion::Any,
         };
         let id = self.id.filter(|id| *id >= 0);
-        let guid = self.guid.as_deref().filter(|_| id.is_some()).and_then(Guid::parse);
+        let guid = id.and(self.guid.as_deref()).and_then(Guid::parse);
         Ok((submission, Wanted { id, guid, version, has_distinct_id: false }))
     }
 }
@@ -297,54 +297,51 @@ impl FormatQuery {
     /// Responds with `found`, in the requested format and as changed by `adjust`.
     pub(super) async fn reply(
         &self,
-        registry: &Arc<Registry>,
-        session: &Session,
+        access: &Access,
         found: SchemaVersion,
-        adjust: impl FnOnce(&mut RegisteredSchema) + Send + 'static,
+        adjust: Box<dyn FnOnce(&mut RegisteredSchema) + Send>,
     ) -> Result<Response, ApiError> {
         if self.find_tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
             return Err(errors::unsupported("tags"));
         }
-        let is_qualified = self
-            .reference_format
-            .as_ref()
-            .is_some_and(|name| name.eq_ignore_ascii_case("qualified"));
+        let reference_format = self.reference_format.as_deref().unwrap_or_default();
+        let is_qualified = reference_format.eq_ignore_ascii_case("qualified");
         let definition = Arc::clone(&found.definition);
         let build = move |text: &str| {
             let mut schema = RegisteredSchema::of(&found, text);
-            for reference in schema.references.iter_mut().filter(|_| is_qualified) {
-                reference.subject = found.definition.subject_of(reference);
+            if is_qualified {
+                for reference in &mut schema.references {
+                    reference.subject = found.definition.subject_of(reference);
+                }
             }
             adjust(&mut schema);
             serde_json::to_vec(&schema).map_err(|error| ApiError::new(500, error))
         };
-        self.reply_from_text(registry, session, &definition, build).await
+        self.reply_from_text(access, &definition, build).await
     }
 
     /// The text is the whole body, whether or not it is JSON.
     pub(super) async fn reply_with_text(
         &self,
-        registry: &Arc<Registry>,
-        session: &Session,
+        access: &Access,
         definition: &Arc<Definition>,
     ) -> Result<Response, ApiError> {
-        self.reply_from_text(registry, session, definition, |text| Ok(text.into())).await
+        self.reply_from_text(access, definition, |text| Ok(text.into())).await
     }
 
     /// The text is read only once the response has its memory.
     async fn reply_from_text(
         &self,
-        registry: &Arc<Registry>,
-        session: &Session,
+        access: &Access,
         definition: &Arc<Definition>,
         build: impl FnOnce(&str) -> Result<Vec<u8>, ApiError> + Send + 'static,
     ) -> Result<Response, ApiError> {
-        let memory = response_memory(session, definition.content_bytes()).await?;
-        let text = self.text(registry, definition).await?;
+        let memory = reply::memory_for(&access.session, definition.content_bytes()).await?;
+        let text = self.text(&access.registry, definition).await?;
         let bytes = definition.content_bytes().max(text.len());
         // A converted text can be much larger than the stored one.
         let memory = match memory {
-            None => response_memory(session, bytes).await?,
+            None => reply::memory_for(&access.session, bytes).await?,
             taken => taken,
         };
         let body = compute(bytes, move || build(&text)).await?;
@@ -403,17 +400,6 @@ pub(super) fn parse_name<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(name.to_ascii_uppercase().into()).ok()
 }
 
-/// Returns `None` if a response of this size is not charged.
-pub(super) async fn response_memory(
-    session: &Session,
-    bytes: usize,
-) -> Result<Option<ResponsePermit>, ApiError> {
-    if bytes <= reply::UNCOUNTED_BYTES_MAX {
-        return Ok(None);
-    }
-    session.response_memory().take(bytes).await.map(Some).ok_or_else(ApiError::no_memory)
-}
-
 pub(super) async fn reply_with_numbers(
     session: &Session,
     numbers: Vec<i32>,
@@ -429,19 +415,4 @@ pub(super) async fn reply_with_names(
     let bytes = names.iter().map(|name| ITEM_BYTES + name.len()).sum();
     let build = move || names.iter().map(|name| name.to_string()).collect::<Vec<_>>();
     reply::large_json(session, V1, bytes, build).await
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct LevelQuery {
-    /// Delete the compatibility level, and keep the other settings.
-    #[param(value_type = Option<bool>)]
-    level_only: Option<Flag>,
-}
-
-impl LevelQuery {
-    pub(super) fn is_set(&self) -> bool {
-        is_set(self.level_only)
-    }
 }

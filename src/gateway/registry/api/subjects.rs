@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
@@ -13,6 +11,7 @@ use highwater_security::acl::Operation;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::Access;
 use super::paths::{ContextPath, SubjectPath, VersionPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
@@ -22,7 +21,7 @@ use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
 use crate::queries::{Deleted, View};
 use crate::store::model::SchemaVersion;
-use crate::store::{Registry, names};
+use crate::store::names;
 use crate::{errors, rights};
 
 // `?version=1` must not delete the whole subject.
@@ -75,8 +74,7 @@ pub(super) struct LookupQuery {
 #[utoipa::path(get, path = "/subjects", params(PrefixQuery, DeletedQuery, PageQuery),
     responses((status = 200, description = "The names", body = Vec<String>)))]
 pub(super) async fn list_subjects(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<ContextPath>,
     Query(prefix): Query<PrefixQuery>,
     Query(deleted): Query<DeletedQuery>,
@@ -84,7 +82,7 @@ pub(super) async fn list_subjects(
 ) -> Result<Response, ApiError> {
     let prefix = prefix.prefix(&path)?;
     let list = move |view: View<'_>| page.of(view.subjects(&prefix, deleted.filter()).cloned());
-    reply_with_names(&session, registry.scan(&session, list).await?).await
+    reply_with_names(&access.session, access.scan(list).await?).await
 }
 
 /// Find the version of a subject that has a schema
@@ -93,17 +91,16 @@ pub(super) async fn list_subjects(
     request_body = SchemaRequest,
     responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn look_up_schema(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(query): Query<LookupQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
-    let subject = path.subject(&registry, &session).await?;
+    let subject = path.subject(&access).await?;
     let deleted = query.deleted.filter();
     let (submission, _) = request.split(&normalize)?;
-    let namesakes = registry.query(&session, |view| {
+    let namesakes = access.query(|view| {
         let existing = view.namesakes(&subject).filter(|name| view.versions(name, deleted).is_ok());
         Ok(Vec::from_iter(existing.map(String::from)))
     });
@@ -115,15 +112,16 @@ pub(super) async fn look_up_schema(
     let mut first_error = None;
     for (namesake, submission) in attempts {
         let found = async {
-            let candidate = registry.candidate(&session, namesake, submission).await?;
-            let found = registry.look_up(&candidate, Purpose::LookUp).await?;
+            let candidate =
+                access.registry.candidate(&access.session, namesake, submission).await?;
+            let found = access.registry.look_up(&candidate, Purpose::LookUp).await?;
             found.filter(|found| deleted.admits(found)).ok_or_else(errors::schema_not_found)
         };
         match found.await {
             Ok(found) => {
-                View { state: &registry.state(), session: &session }
+                View { state: &access.registry.state(), session: &access.session }
                     .check_context(&subject, &found)?;
-                return query.format.reply(&registry, &session, found, |_| ()).await;
+                return query.format.reply(&access, found, Box::new(|_| ())).await;
             }
             Err(error) => first_error = first_error.or(Some(error)),
         }
@@ -142,13 +140,12 @@ pub(super) async fn look_up_schema(
     ),
     responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn find_by_metadata(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(parameters): Query<Vec<(String, String)>>,
     Query(query): Query<LookupQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = path.subject(&registry, &session).await?;
+    let subject = path.subject(&access).await?;
     let deleted = query.deleted.filter();
     let find = move |view: View<'_>| {
         let all = |wanted| {
@@ -166,8 +163,8 @@ pub(super) async fn find_by_metadata(
             .cloned()
             .ok_or_else(errors::schema_not_found)
     };
-    let found = registry.scan(&session, find).await??;
-    query.format.reply(&registry, &session, found, |_| ()).await
+    let found = access.scan(find).await??;
+    query.format.reply(&access, found, Box::new(|_| ())).await
 }
 
 /// Delete a subject
@@ -175,18 +172,17 @@ pub(super) async fn find_by_metadata(
     params(("subject" = String, Path), DeleteQuery),
     responses((status = 200, description = "The deleted versions", body = Vec<i32>)))]
 pub(super) async fn delete_subject(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = path.subject(&registry, &session).await?;
-    rights::authorize(&session, Operation::Delete, &subject)?;
+    let subject = path.subject(&access).await?;
+    rights::authorize(&access.session, Operation::Delete, &subject)?;
     let deletion = query.deletion();
-    let deleted = registry.write(&session, move |registry| {
+    let deleted = access.registry.write(&access.session, move |registry| {
         changes::delete_subject(&registry.state(), &subject, deletion)
     });
-    reply_with_numbers(&session, query.finish(&session, deleted.await).await?).await
+    reply_with_numbers(&access.session, query.finish(&access.session, deleted.await).await?).await
 }
 
 /// List the versions of a subject
@@ -194,23 +190,21 @@ pub(super) async fn delete_subject(
     params(("subject" = String, Path), DeletedQuery, VersionsQuery, PageQuery),
     responses((status = 200, description = "In ascending order", body = Vec<i32>)))]
 pub(super) async fn list_subject_versions(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(query): Query<VersionsQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = path.subject(&registry, &session).await?;
+    let subject = path.subject(&access).await?;
     let is_signed = is_set(query.deleted_as_negative);
     let deleted = if is_signed { Deleted::Included } else { deleted.filter() };
     let number = |stored: &SchemaVersion| match is_signed && stored.is_deleted {
         true => -stored.version,
         false => stored.version,
     };
-    let versions =
-        registry.query(&session, |view| Ok(page.of(view.versions(&subject, deleted)?.map(number))));
-    reply_with_numbers(&session, versions.await?).await
+    let versions = access.query(|view| Ok(page.of(view.versions(&subject, deleted)?.map(number))));
+    reply_with_numbers(&access.session, versions.await?).await
 }
 
 /// Register a schema under a subject
@@ -219,18 +213,18 @@ pub(super) async fn list_subject_versions(
     responses((status = 200, description = "The new or existing version",
         body = RegisteredSchema)))]
 pub(super) async fn register_schema(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(normalize): Query<NormalizeQuery>,
     Query(format): Query<FormatQuery>,
     Json(request): Json<SchemaRequest>,
 ) -> Result<Response, ApiError> {
     let (submission, wanted) = request.split(&normalize)?;
-    let subject = path.subject(&registry, &session).await?;
-    let candidate = registry.candidate_as_stored(&session, subject, submission).await?;
-    let found = registry.register(&session, candidate, wanted).await?;
-    format.reply(&registry, &session, found, |schema| schema.subject = None).await
+    let subject = path.subject(&access).await?;
+    let candidate =
+        access.registry.candidate_as_stored(&access.session, subject, submission).await?;
+    let found = access.registry.register(&access.session, candidate, wanted).await?;
+    format.reply(&access, found, Box::new(|schema| schema.subject = None)).await
 }
 
 /// Get a version of a subject
@@ -238,8 +232,7 @@ pub(super) async fn register_schema(
     params(VersionPath, DeletedQuery, AliasQuery, FormatQuery, UnusableQuery),
     responses((status = 200, description = "The version", body = RegisteredSchema)))]
 pub(super) async fn get_subject_version(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(alias): Query<AliasQuery>,
@@ -250,9 +243,9 @@ pub(super) async fn get_subject_version(
         let version = path.version()?;
         let find =
             |view: View<'_>| view.version_in_namesakes(&scope, version, deleted.filter()).cloned();
-        registry.query(&session, find).await?
+        access.query(find).await?
     } else {
-        find(&registry, &session, &path, deleted.filter()).await?
+        find(&access, &path, deleted.filter()).await?
     };
     if found.definition.is_unusable && unusable.is_wanted() {
         return Ok(reply::json(V1, &without_text(&found)));
@@ -262,7 +255,7 @@ pub(super) async fn get_subject_version(
     let adjust = move |schema: &mut RegisteredSchema| {
         schema.qualify_references(&definition.context, &named_context);
     };
-    format.reply(&registry, &session, found, adjust).await
+    format.reply(&access, found, Box::new(adjust)).await
 }
 
 /// Get the text of a version of a subject
@@ -271,14 +264,13 @@ pub(super) async fn get_subject_version(
     responses((status = 200, description = "The text, which for Protobuf is not JSON",
         body = serde_json::Value)))]
 pub(super) async fn get_subject_version_text(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(format): Query<FormatQuery>,
 ) -> Result<Response, ApiError> {
-    let found = find(&registry, &session, &path, deleted.filter()).await?;
-    format.reply_with_text(&registry, &session, &found.definition).await
+    let found = find(&access, &path, deleted.filter()).await?;
+    format.reply_with_text(&access, &found.definition).await
 }
 
 /// List the schemas that refer to a version of a subject
@@ -286,16 +278,15 @@ pub(super) async fn get_subject_version_text(
     params(VersionPath, DeletedQuery, PageQuery),
     responses((status = 200, description = "Their ids", body = Vec<i32>)))]
 pub(super) async fn list_referrers(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(deleted): Query<DeletedQuery>,
     Query(page): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let found = find(&registry, &session, &path, Deleted::Included).await?;
+    let found = find(&access, &path, Deleted::Included).await?;
     let list = move |view: View<'_>| page.of(view.referrers(&found, deleted.filter()).into_iter());
-    let ids = registry.scan(&session, list).await?;
-    reply_with_numbers(&session, ids).await
+    let ids = access.scan(list).await?;
+    reply_with_numbers(&access.session, ids).await
 }
 
 /// Delete a version of a subject
@@ -303,17 +294,16 @@ pub(super) async fn list_referrers(
     params(VersionPath, DeleteQuery),
     responses((status = 200, description = "The deleted version", body = i32)))]
 pub(super) async fn delete_subject_version(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Path(path): Path<SubjectPath>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<Response, ApiError> {
-    let subject = path.subject(&registry, &session).await?;
+    let subject = path.subject(&access).await?;
     let version = path.version()?;
-    rights::authorize(&session, Operation::Delete, &subject)?;
-    let viewer = session.clone();
+    rights::authorize(&access.session, Operation::Delete, &subject)?;
+    let viewer = access.session.clone();
     let deletion = query.deletion();
-    let deleted = registry.write(&session, move |registry| {
+    let deleted = access.registry.write(&access.session, move |registry| {
         let view = View { state: &registry.state(), session: &viewer };
         // `latest` must not remove whichever soft-deleted version is the last.
         let is_permanent = deletion == Deletion::Permanent;
@@ -322,20 +312,17 @@ pub(super) async fn delete_subject_version(
         let old = view.version(&subject, version, deleted)?;
         changes::delete_version(view.state, old, deletion)
     });
-    Ok(reply::json(V1, &query.finish(&session, deleted.await).await?))
+    Ok(reply::json(V1, &query.finish(&access.session, deleted.await).await?))
 }
 
 async fn find(
-    registry: &Arc<Registry>,
-    session: &Session,
+    access: &Access,
     path: &SubjectPath,
     deleted: Deleted,
 ) -> Result<SchemaVersion, ApiError> {
-    let subject = path.subject(registry, session).await?;
+    let subject = path.subject(access).await?;
     let version = path.version()?;
-    registry
-        .query(session, |view| view.version_in_namesakes(&subject, version, deleted).cloned())
-        .await
+    access.query(|view| view.version_in_namesakes(&subject, version, deleted).cloned()).await
 }
 
 impl DeleteQuery {

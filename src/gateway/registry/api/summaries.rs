@@ -1,11 +1,7 @@
 //! The subjects without their schemas, a page at a time. Confluent's API has no such route.
 
-use std::sync::Arc;
-
-use axum::Extension;
-use axum::extract::State;
 use axum::response::Response;
-use highwater_broker::session::{MetadataView, Session, TopicRef};
+use highwater_broker::session::{MetadataView, TopicRef};
 use highwater_gateway_service::admin::page::Page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
@@ -13,10 +9,11 @@ use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Access;
 use super::shapes::ITEM_BYTES;
 use crate::queries::{Deleted, Prefix, View};
 use crate::store::model::SchemaVersion;
-use crate::store::{Registry, names};
+use crate::store::names;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -63,14 +60,13 @@ struct SubjectSummary {
 #[utoipa::path(get, path = "/api/v1/subjects", params(SummariesQuery, Page),
     responses((status = 200, description = "One page of subjects", body = SubjectPage)))]
 pub(super) async fn list_subject_summaries(
-    Extension(session): Extension<Session>,
-    State(registry): State<Arc<Registry>>,
+    access: Access,
     Query(query): Query<SummariesQuery>,
     Query(page): Query<Page>,
 ) -> Result<Response, ApiError> {
-    let listed = registry.scan(&session, move |view| list(view, &query, &page)).await?;
+    let listed = access.scan(move |view| list(view, &query, &page)).await?;
     let bytes = listed.subjects.iter().map(|listed| ITEM_BYTES + 2 * listed.subject.len()).sum();
-    reply::large_json(&session, reply::JSON, bytes, move || listed).await
+    reply::large_json(&access.session, reply::JSON, bytes, move || listed).await
 }
 
 fn list(view: View<'_>, query: &SummariesQuery, page: &Page) -> SubjectPage {

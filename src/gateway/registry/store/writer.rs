@@ -10,6 +10,7 @@ use highwater_env as env;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::produce::{NewRecord, produce};
 use highwater_types::PartitionIndex;
+use tokio::sync::OwnedMutexGuard;
 
 use super::audit::Change;
 use super::model::Text;
@@ -32,11 +33,10 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most missing reservations, and the most missing tombstones, that one write adds.
 const MISSING_MAX: usize = 10_000;
 
-struct Planned<T> {
+struct Planned {
     records: Vec<NewRecord>,
     changes: Vec<Change>,
     has_deletion: bool,
-    result: T,
 }
 
 impl Registry {
@@ -56,19 +56,28 @@ impl Registry {
         self.settle().await?;
         let planned = self.work(|this| {
             let (records, result) = plan(this)?;
-            let records = this.with_texts(records)?;
-            let changes = records.iter().filter_map(Change::of).collect();
-            let has_deletion = records.iter().any(|record| this.withdraws_id(record));
-            Ok::<_, ApiError>(Planned {
-                records: this.encode(records),
-                changes,
-                has_deletion,
-                result,
-            })
+            Ok::<_, ApiError>((this.prepare(records)?, result))
         });
-        let Planned { records, changes, has_deletion, result } = planned.await?;
+        let (planned, result) = planned.await?;
+        self.commit(caller, planned, turn).await?;
+        Ok(result)
+    }
+
+    fn prepare(&self, records: Vec<Record>) -> Result<Planned, TextError> {
+        let records = self.with_texts(records)?;
+        let changes = records.iter().filter_map(Change::of).collect();
+        let has_deletion = records.iter().any(|record| self.withdraws_id(record));
+        Ok(Planned { records: self.encode(records), changes, has_deletion })
+    }
+
+    async fn commit(
+        self: &Arc<Self>,
+        caller: &Session,
+        Planned { records, changes, has_deletion }: Planned,
+        turn: OwnedMutexGuard<()>,
+    ) -> Result<(), ApiError> {
         if records.is_empty() {
-            return Ok(result);
+            return Ok(());
         }
         // If a cancelled request released the turn during its append, the next one could assign the
         // same id. So a task appends, which ends with the timeout of the produce at the latest.
@@ -82,10 +91,9 @@ impl Registry {
             if has_deletion {
                 this.session.forget_schema_ids().await;
             }
-            Ok::<_, ApiError>(())
+            Ok(())
         });
-        appended.await.map_err(|error| ApiError::new(503, error))??;
-        Ok(result)
+        appended.await.map_err(|error| ApiError::new(503, error))?
     }
 
     /// Applies everything up to the log end offset. That includes the records of a write that timed

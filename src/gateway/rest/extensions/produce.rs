@@ -24,7 +24,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::browse::Browser;
 use super::read::timestamp;
-use crate::measured;
 
 /// Confluent's code for a subject that does not exist.
 const SUBJECT_NOT_FOUND: u32 = 40401;
@@ -148,7 +147,7 @@ pub(super) async fn get_example_record(
 ) -> Result<Response, ApiError> {
     let key = browser.example(&session, &topic, RecordPart::Key).await?;
     let value = browser.example(&session, &topic, RecordPart::Value).await?;
-    measured::json(&session, RecordExample { key, value }).await
+    reply::measured_json(&session, RecordExample { key, value }).await
 }
 
 /// A key or value whose schema has been found.

@@ -13,12 +13,12 @@ use highwater_broker::topics::Mode;
 use highwater_gateway_service::dead_letters;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::reply;
 use highwater_types::{Offset, PartitionIndex};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{Services, ViewQuery};
-use crate::measured;
 use crate::shown::{Presenter, ShownRecord};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -265,7 +265,7 @@ pub(super) async fn redrive_dead_letters(
         cursor: done.cursor,
         error: done.error,
     };
-    measured::json(&session, response).await
+    reply::measured_json(&session, response).await
 }
 
 /// Delete dead letters from the start of each partition
@@ -295,7 +295,7 @@ pub(super) async fn purge_dead_letters(
         extent: done.extent,
         cursor: done.cursor,
     };
-    measured::json(&session, response).await
+    reply::measured_json(&session, response).await
 }
 
 fn mode(dry_run: bool) -> Mode {

@@ -13,12 +13,11 @@ use highwater_broker::session::Session;
 use highwater_gateway_registry::Registry;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::description::complete_description;
-use highwater_gateway_service::http::{Context, Routes};
+use highwater_gateway_service::http::{Context, Routes, reply};
 use serde::Serialize;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::measured;
 use super::renderer::ViewQuery;
 use super::shown::{Presenter, View};
 
@@ -58,6 +57,7 @@ impl Services {
         build: impl FnOnce(&mut Presenter) -> T + Send + 'static,
     ) -> Result<Response, ApiError> {
         let view = View::new(&self.registry, session, topic, query).await;
-        measured::json(session, off_thread(move || build(&mut Presenter::new(view))).await).await
+        reply::measured_json(session, off_thread(move || build(&mut Presenter::new(view))).await)
+            .await
     }
 }

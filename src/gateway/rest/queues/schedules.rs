@@ -8,6 +8,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::admin::page;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
+use highwater_gateway_service::http::reply;
 use highwater_gateway_service::schedules::{
     self, Found, ListOptions, Page, ScheduleTopic, Selector,
 };
@@ -17,7 +18,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::schedule_bodies::{CreateSchedules, CreatedSchedules, ShownSchedule};
 use super::{Services, ViewQuery};
-use crate::measured;
 use crate::shown::Presenter;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -89,7 +89,7 @@ pub(super) async fn list_schedule_topics(
         };
         ScheduleTopics { total, topics }
     });
-    measured::json(&session, listed.await).await
+    reply::measured_json(&session, listed.await).await
 }
 
 /// List the records of a schedule topic in order of due time
@@ -123,7 +123,7 @@ pub(super) async fn create_schedules(
     Json(request): Json<CreateSchedules>,
 ) -> Result<Response, ApiError> {
     let results = schedules::create(&session, &topic, request.into_schedules().await?).await?;
-    measured::json(&session, CreatedSchedules::new(results)?).await
+    reply::measured_json(&session, CreatedSchedules::new(results)?).await
 }
 
 /// Show the pending record with an id, or else the last one that had it

@@ -8,15 +8,13 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use highwater_broker::session::Session;
-use highwater_gateway_service::error::ApiError;
-use highwater_gateway_service::http::extract::Path;
+use highwater_gateway_service::http::extract::{Path, from_middleware};
 use highwater_gateway_service::http::links::{Encoded, RootUrl};
 use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::request::{Failure, Reply, not_found};
-use crate::measured;
 
 /// The cluster in the path of a request, which must be this one, as the caller sees it.
 #[derive(Clone, Debug)]
@@ -83,8 +81,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Cluster {
         struct ClusterPath {
             cluster_id: Option<String>,
         }
-        let session = parts.extensions.get::<Session>().cloned();
-        let session = session.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+        let session: Session = from_middleware(&parts.extensions)?;
         let Path(ClusterPath { cluster_id }) = Path::from_request_parts(parts, state).await?;
         let id: Arc<str> = session.metadata().cluster_id().into();
         if let Some(other) = cluster_id.filter(|requested| **requested != *id) {
@@ -141,7 +138,7 @@ impl Cluster {
             build: Box::new(move |index| entries(&cluster, &items[index])),
         };
         let metadata = ListMetadata { url: self.url(path), next: None };
-        Ok(measured::json(&self.session, ResourceList { kind, metadata, data }).await?)
+        Ok(reply::measured_json(&self.session, ResourceList { kind, metadata, data }).await?)
     }
 
     /// Responds with the list of all clusters, which is this one.

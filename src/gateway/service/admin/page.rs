@@ -1,6 +1,6 @@
 //! Searching, ordering and paging a list.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -95,8 +95,8 @@ impl Page {
             Some(Order::Desc) => entries.reverse(),
             Some(Order::Relevance) => {
                 let search = self.matcher().search;
-                entries.sort_by_cached_key(|entry| {
-                    (!name(entry).to_lowercase().starts_with(&search), name(entry).len())
+                return self.by_key(entries, |entry| {
+                    Some((!name(entry).to_lowercase().starts_with(&search), name(entry).len()))
                 });
             }
         }
@@ -104,12 +104,26 @@ impl Page {
     }
 
     /// The page of `entries` in the order of `key`, which is computed once. Ties keep their order.
-    pub fn by_key<T, K: Ord>(&self, mut entries: Vec<T>, key: impl Fn(&T) -> Option<K>) -> Vec<T> {
-        match self.order {
-            Some(Order::Desc) => entries.sort_by_cached_key(|entry| Reverse(key(entry))),
-            _ => entries.sort_by_cached_key(|entry| Reverse(key(entry).map(Reverse))),
-        }
-        self.cut(entries)
+    pub fn by_key<T, K: Ord>(&self, entries: Vec<T>, key: impl Fn(&T) -> Option<K>) -> Vec<T> {
+        let keys: Vec<_> = entries.iter().map(key).collect();
+        let indexes = self.sorted_indexes(keys.len(), &|a, b| match (&keys[a], &keys[b]) {
+            (Some(a), Some(b)) if self.order != Some(Order::Desc) => a.cmp(b),
+            // This also puts `None` last.
+            (a, b) => b.cmp(a),
+        });
+        let mut entries: Vec<_> = entries.into_iter().map(Some).collect();
+        indexes.into_iter().filter_map(|index| entries[index].take()).collect()
+    }
+
+    /// Not generic, because each copy of a sort takes kilobytes of code.
+    fn sorted_indexes(
+        &self,
+        count: usize,
+        compare: &dyn Fn(usize, usize) -> Ordering,
+    ) -> Vec<usize> {
+        let mut indexes = Vec::from_iter(0..count);
+        indexes.sort_by(|a, b| compare(*a, *b));
+        self.cut(indexes)
     }
 
     /// The page of `entries`, which are in its order.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, header};
+use axum::http::{Extensions, HeaderMap, header};
 use highwater_broker::session::Session;
 use highwater_env::{BytePermit, Pool};
 use http_body_util::BodyExt as _;
@@ -89,14 +89,20 @@ pub async fn parse_body<T: Send + 'static>(
     request: Request,
     parse: impl FnOnce(&[u8]) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let extensions = request.extensions();
-    let found = extensions.get::<Session>().cloned().zip(extensions.get::<Scope>().cloned());
-    let (session, scope) = found.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+    let session: Session = from_middleware(request.extensions())?;
+    let scope: Scope = from_middleware(request.extensions())?;
     let (text, _text_memory) = receive(request, &session, scope.body_bytes_max()).await?;
     let work_bytes = text.len() / ESTIMATE_SPEEDUP;
     let (estimate, text) = compute(work_bytes, move || (parsed_bytes(&text), text)).await;
     scope.hold(reserve(&session, Pool::DecodedRequests, estimate).await?);
     compute(text.len(), move || parse(&text)).await
+}
+
+/// What the middleware has put into the extensions of a request, such as its [`Session`].
+pub fn from_middleware<T: Clone + Send + Sync + 'static>(
+    extensions: &Extensions,
+) -> Result<T, ApiError> {
+    extensions.get().cloned().ok_or_else(|| ApiError::new(500, "the route has no session"))
 }
 
 /// 400 for a syntax error, and 422 for valid JSON of another shape.
@@ -137,21 +143,16 @@ async fn receive(
     bytes_max: usize,
 ) -> Result<(Vec<u8>, BytePermit), ApiError> {
     let media_type = media_type(request.headers());
-    let refusal = if request.body().size_hint().lower() > bytes_max as u64 {
-        Some(too_large(bytes_max))
-    } else if media_type != "application/json" && !media_type.ends_with("+json") {
-        Some(ApiError::new(415, "Content-Type must be application/json or a type ending in +json"))
-    } else if request
-        .headers()
-        .get(header::CONTENT_ENCODING)
-        .is_some_and(|encoding| encoding != "identity")
-    {
-        Some(ApiError::new(415, "Content-Encoding is not supported; send the body uncompressed"))
-    } else {
-        None
-    };
-    if let Some(error) = refusal {
-        return Err(error);
+    if request.body().size_hint().lower() > bytes_max as u64 {
+        return Err(too_large(bytes_max));
+    }
+    if media_type != "application/json" && !media_type.ends_with("+json") {
+        let message = "Content-Type must be application/json or a type ending in +json";
+        return Err(ApiError::new(415, message));
+    }
+    if request.headers().get(header::CONTENT_ENCODING).is_some_and(|name| name != "identity") {
+        let message = "Content-Encoding is not supported; send the body uncompressed";
+        return Err(ApiError::new(415, message));
     }
     let mut body = request.into_body();
     let mut memory = session.memory_pool(Pool::Requests).empty_permit();

@@ -1,5 +1,6 @@
 //! Builds responses.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_broker::session::Session;
 use highwater_broker::{ResponsePermit, off_thread};
-use highwater_env::{self as env, Clock, Pool};
+use highwater_env as env;
+use highwater_env::{Clock, Pool};
 use highwater_observe::StatusClass;
 use http_body_util::BodyExt as _;
 use serde::Serialize;
@@ -27,6 +29,16 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// A response up to this size is not charged to the memory budget.
 pub const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
+// With the types of responses erased, the code that sends them is compiled once.
+type WriteOnce = Box<dyn FnOnce(&mut Vec<u8>) -> serde_json::Result<()> + Send>;
+type WriteTwice = Box<dyn Fn(&mut Sink<'_>) -> serde_json::Result<()> + Send>;
+
+/// One type for both passes of [`measured_json`], so that they share a serializer.
+enum Sink<'a> {
+    Count { bytes: &'a mut usize, bytes_max: usize },
+    Text(&'a mut Vec<u8>),
+}
+
 /// A small JSON response.
 pub fn json(media_type: &'static str, value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
@@ -37,26 +49,47 @@ pub fn json(media_type: &'static str, value: &impl Serialize) -> Response {
 
 /// A JSON response that grows with the request or the broker's state, to about `bytes`. It is built
 /// off the async threads, and charged to the memory budget until it has been sent.
-pub async fn large_json<T: Serialize>(
+pub fn large_json<T: Serialize>(
     session: &Session,
     media_type: &'static str,
     bytes: usize,
     build: impl FnOnce() -> T + Send + 'static,
-) -> Result<Response, ApiError> {
-    large_text(session, media_type, bytes, |text| serde_json::to_writer(text, &build())).await
+) -> impl Future<Output = Result<Response, ApiError>> + Send {
+    large_text(session, media_type, bytes, Box::new(|text| serde_json::to_writer(text, &build())))
 }
 
-/// Like [`large_json`], for a response that writes its own text.
-pub(crate) async fn large_text(
+/// Like [`large_json`] for a size that is hard to estimate. `value` is serialized twice: first only
+/// to learn how much memory it needs.
+pub fn measured_json(
+    session: &Session,
+    value: impl Serialize + Send + 'static,
+) -> impl Future<Output = Result<Response, ApiError>> + Send {
+    measured_text(session, Box::new(move |sink| serde_json::to_writer(sink, &value)))
+}
+
+async fn measured_text(session: &Session, write: WriteTwice) -> Result<Response, ApiError> {
+    let bytes_max = session.response_memory().response_bytes_max();
+    let (bytes, write) = off_thread(move || {
+        let mut bytes = 0;
+        let counted = write(&mut Sink::Count { bytes: &mut bytes, bytes_max });
+        (counted.map(|()| bytes), write)
+    })
+    .await;
+    let bytes = bytes.map_err(|_| {
+        let message =
+            format!("the response exceeds {bytes_max} bytes, half of highwater.memory.bytes");
+        ApiError::new(413, message)
+    })?;
+    large_text(session, JSON, bytes, Box::new(move |text| write(&mut Sink::Text(text)))).await
+}
+
+async fn large_text(
     session: &Session,
     media_type: &'static str,
     bytes: usize,
-    write: impl FnOnce(&mut Vec<u8>) -> serde_json::Result<()> + Send + 'static,
+    write: WriteOnce,
 ) -> Result<Response, ApiError> {
-    let memory = match bytes {
-        ..=UNCOUNTED_BYTES_MAX => None,
-        _ => Some(session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?),
-    };
+    let memory = memory_for(session, bytes).await?;
     let capacity = bytes.min(session.response_memory().limit_bytes());
     let text = compute(bytes, move || {
         let mut text = Vec::with_capacity(capacity);
@@ -67,6 +100,17 @@ pub(crate) async fn large_text(
         })
     });
     Ok(with_type(media_type, text.await?))
+}
+
+/// Returns `None` if a response of this size is not charged.
+pub async fn memory_for(
+    session: &Session,
+    bytes: usize,
+) -> Result<Option<ResponsePermit>, ApiError> {
+    if bytes <= UNCOUNTED_BYTES_MAX {
+        return Ok(None);
+    }
+    session.response_memory().take(bytes).await.map(Some).ok_or_else(ApiError::no_memory)
 }
 
 /// Keeps `memory`, adjusted to the size of `text`, until the text has been sent.
@@ -149,6 +193,29 @@ pub(crate) fn discard(request: Request, clock: &Arc<dyn Clock>) {
 
 pub fn with_type(media_type: &'static str, body: Bytes) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
+}
+
+impl io::Write for Sink<'_> {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        self.write_all(piece).map(|()| piece.len())
+    }
+
+    fn write_all(&mut self, piece: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Text(text) => text.extend_from_slice(piece),
+            Self::Count { bytes, bytes_max } => {
+                **bytes += piece.len();
+                if **bytes > *bytes_max {
+                    return Err(io::ErrorKind::OutOfMemory.into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 struct Charged<Permit> {

@@ -12,7 +12,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::consumer::Consumer;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Context;
-use highwater_gateway_service::http::extract::Path;
+use highwater_gateway_service::http::extract::{Path, from_middleware};
 use parking_lot::Mutex;
 
 use super::{InstancePath, Proxy};
@@ -62,6 +62,8 @@ pub(super) struct Instance {
 /// The caller's instance that the path names. It does not expire while this exists.
 #[derive(Debug)]
 pub(super) struct InUse {
+    /// That of the request.
+    pub(super) session: Session,
     instances: Arc<Instances>,
     key: Key,
     instance: Arc<Instance>,
@@ -120,11 +122,12 @@ impl Instances {
         self.table.lock().remove(key).map(|slot| slot.instance).ok_or_else(not_found)
     }
 
-    fn acquire(self: &Arc<Self>, key: Key) -> Result<InUse, ApiError> {
+    fn acquire(self: &Arc<Self>, session: Session, key: Key) -> Result<InUse, ApiError> {
         let mut table = self.table.lock();
         let slot = table.get_mut(&key).ok_or_else(not_found)?;
         slot.requests_in_progress += 1;
-        Ok(InUse { instances: Arc::clone(self), key, instance: Arc::clone(&slot.instance) })
+        let instance = Arc::clone(&slot.instance);
+        Ok(InUse { session, instances: Arc::clone(self), key, instance })
     }
 
     /// Returns the earliest time at which another instance can expire.
@@ -144,10 +147,10 @@ impl FromRequestParts<Arc<Proxy>> for InUse {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, proxy: &Arc<Proxy>) -> Result<Self, ApiError> {
-        let session = parts.extensions.get::<Session>().cloned();
-        let session = session.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+        let session: Session = from_middleware(&parts.extensions)?;
         let Path(InstancePath { group, instance }) = Path::from_request_parts(parts, proxy).await?;
-        proxy.instances.acquire(Key::new(&session, group, instance))
+        let key = Key::new(&session, group, instance);
+        proxy.instances.acquire(session, key)
     }
 }
 

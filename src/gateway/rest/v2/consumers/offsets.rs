@@ -3,16 +3,13 @@
 //! Confluent's convention is asymmetric: a commit gives the offset of the last record that was
 //! consumed, while committed offsets and positions are those of the next record.
 
-use axum::Extension;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use highwater_broker::OffsetQuery;
-use highwater_broker::session::Session;
 use highwater_gateway_service::consumer::{Commit, SeekTarget};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Json;
-use highwater_gateway_service::http::quoted;
-use highwater_gateway_service::http::reply;
+use highwater_gateway_service::http::{quoted, reply};
 use highwater_types::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -74,21 +71,20 @@ struct ConsumerTimestamp {
         (status = "default", description = "40903 if the group refuses it", body = ApiError),
     ))]
 pub(super) async fn commit_consumer_offsets(
-    Extension(session): Extension<Session>,
     instance: InUse,
     headers: HeaderMap,
     request: Option<Json<ConsumerCommitRequest>>,
 ) -> Result<Response, ApiError> {
     let media_type = response_type(&headers)?;
     match request.and_then(|Json(request)| request.offsets) {
-        None => instance.consumer.commit_positions(&session).await?,
+        None => instance.consumer.commit_positions(&instance.session).await?,
         Some(offsets) => {
             let commits = offsets.into_iter().map(|consumed| Commit {
                 partition: partition(consumed.topic, consumed.partition),
                 next: Offset::new(consumed.offset.saturating_add(1)).into(),
                 metadata: consumed.metadata.unwrap_or_default(),
             });
-            instance.consumer.commit(&session, commits.collect()).await?;
+            instance.consumer.commit(&instance.session, commits.collect()).await?;
         }
     }
     Ok(reply::json(media_type, &Vec::<ConsumerOffset>::new()))
@@ -105,7 +101,6 @@ pub(super) async fn commit_consumer_offsets(
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
     ))]
 pub(super) async fn get_consumer_offsets(
-    Extension(session): Extension<Session>,
     instance: InUse,
     headers: HeaderMap,
     request: Option<Json<ConsumerPartitions>>,
@@ -113,11 +108,11 @@ pub(super) async fn get_consumer_offsets(
     let media_type = response_type(&headers)?;
     let requested = request.map(|Json(request)| request.into_partitions());
     let partitions = requested.unwrap_or_else(|| instance.consumer.assignment());
-    let commits = instance.consumer.committed(&session, partitions).await?;
+    let commits = instance.consumer.committed(&instance.session, partitions).await?;
     let size = |commit: &Commit| {
         2 * PARTITION_BYTES + commit.partition.topic.len() + commit.metadata.len()
     };
-    reply::large_json(&session, media_type, commits.iter().map(size).sum(), || {
+    reply::large_json(&instance.session, media_type, commits.iter().map(size).sum(), || {
         let offsets = commits.into_iter().map(|commit| ConsumerOffset {
             topic: commit.partition.topic.to_string(),
             partition: commit.partition.index.get(),
@@ -137,7 +132,6 @@ pub(super) async fn get_consumer_offsets(
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
     ))]
 pub(super) async fn seek_consumer(
-    Extension(session): Extension<Session>,
     instance: InUse,
     Json(request): Json<ConsumerSeekRequest>,
 ) -> Result<StatusCode, ApiError> {
@@ -149,7 +143,7 @@ pub(super) async fn seek_consumer(
         Ok((partition(at.topic, at.partition), SeekTarget::Query(query)))
     });
     let targets = by_offset.chain(by_time).collect::<Result<_, ApiError>>()?;
-    instance.consumer.seek(&session, targets).await?;
+    instance.consumer.seek(&instance.session, targets).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -163,11 +157,10 @@ pub(super) async fn seek_consumer(
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
     ))]
 pub(super) async fn seek_consumer_to_beginning(
-    Extension(session): Extension<Session>,
     instance: InUse,
     Json(request): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    seek_all(&session, &instance, request, OffsetQuery::Earliest).await
+    seek_all(&instance, request, OffsetQuery::Earliest).await
 }
 
 /// Seek to the end
@@ -180,15 +173,13 @@ pub(super) async fn seek_consumer_to_beginning(
         (status = "default", description = "40903 for an unassigned partition", body = ApiError),
     ))]
 pub(super) async fn seek_consumer_to_end(
-    Extension(session): Extension<Session>,
     instance: InUse,
     Json(request): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    seek_all(&session, &instance, request, OffsetQuery::Latest).await
+    seek_all(&instance, request, OffsetQuery::Latest).await
 }
 
 async fn seek_all(
-    session: &Session,
     instance: &InUse,
     request: ConsumerPartitions,
     query: OffsetQuery,
@@ -198,7 +189,7 @@ async fn seek_all(
         partitions = instance.consumer.assignment();
     }
     let targets = partitions.into_iter().map(|partition| (partition, SeekTarget::Query(query)));
-    instance.consumer.seek(session, targets.collect()).await?;
+    instance.consumer.seek(&instance.session, targets.collect()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

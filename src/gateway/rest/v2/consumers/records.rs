@@ -5,13 +5,11 @@ use std::iter::{once, once_with};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_broker::session::Session;
 use highwater_gateway_service::consumer::{Delivery, PollOptions};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Query, negotiate};
@@ -59,7 +57,6 @@ pub(super) struct PollQuery {
         (status = "default", description = "40601 if Accept names another format", body = ApiError),
     ))]
 pub(super) async fn poll_consumer(
-    Extension(session): Extension<Session>,
     State(proxy): State<Arc<Proxy>>,
     instance: InUse,
     Query(query): Query<PollQuery>,
@@ -70,7 +67,9 @@ pub(super) async fn poll_consumer(
         EmbeddedFormat::Binary => Codec::Binary,
         EmbeddedFormat::Json => Codec::Json,
         EmbeddedFormat::Text => Codec::Text,
-        EmbeddedFormat::Schema(_) => Codec::Schema(proxy.registry.decoder(&session).await?),
+        EmbeddedFormat::Schema(_) => {
+            Codec::Schema(proxy.registry.decoder(&instance.session).await?)
+        }
     };
     let limit = |given: Option<i64>| {
         given
@@ -86,8 +85,8 @@ pub(super) async fn poll_consumer(
         wait: timeout.map_or(instance.poll_timeout, Duration::from_millis),
     };
     instance.consumer.acknowledge();
-    let polled = instance.consumer.poll(&session, options).await?;
-    let Rendered { text, delivery } = render(&session, codec, polled).await?;
+    let polled = instance.consumer.poll(&instance.session, options).await?;
+    let Rendered { text, delivery } = render(&instance.session, codec, polled).await?;
     Ok(match text {
         Ok(text) => deliver(StatusCode::OK, media_type, text, delivery),
         Err(error) => deliver(error.status(), reply::JSON, error.to_json().into(), delivery),

@@ -1,9 +1,7 @@
 //! The subscription and the assignment of a consumer instance.
 
-use axum::Extension;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use highwater_broker::session::Session;
 use highwater_gateway_service::consumer::{ILLEGAL_STATE, Subscription};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Json;
@@ -39,7 +37,6 @@ struct SubscribedTopics {
         (status = "default", description = "40903 after a manual assignment", body = ApiError),
     ))]
 pub(super) async fn subscribe_consumer(
-    Extension(session): Extension<Session>,
     instance: InUse,
     Json(request): Json<SubscriptionRequest>,
 ) -> Result<StatusCode, ApiError> {
@@ -52,7 +49,7 @@ pub(super) async fn subscribe_consumer(
             return Err(ApiError::new(ILLEGAL_STATE, message));
         }
     };
-    instance.consumer.subscribe(&session, subscription).await?;
+    instance.consumer.subscribe(&instance.session, subscription).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -65,14 +62,13 @@ pub(super) async fn subscribe_consumer(
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
     ))]
 pub(super) async fn get_consumer_subscription(
-    Extension(session): Extension<Session>,
     instance: InUse,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let media_type = response_type(&headers)?;
-    let topics = instance.consumer.subscribed_topics(&session).await?;
+    let topics = instance.consumer.subscribed_topics(&instance.session).await?;
     let bytes = topics.iter().map(|name| name.len() + r#""","#.len()).sum();
-    reply::large_json(&session, media_type, bytes, || SubscribedTopics { topics }).await
+    reply::large_json(&instance.session, media_type, bytes, || SubscribedTopics { topics }).await
 }
 
 /// Unsubscribe
@@ -84,11 +80,8 @@ pub(super) async fn get_consumer_subscription(
         (status = 204, description = "The instance has no partitions"),
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
     ))]
-pub(super) async fn unsubscribe_consumer(
-    Extension(session): Extension<Session>,
-    instance: InUse,
-) -> Result<StatusCode, ApiError> {
-    instance.consumer.unsubscribe(&session).await?;
+pub(super) async fn unsubscribe_consumer(instance: InUse) -> Result<StatusCode, ApiError> {
+    instance.consumer.unsubscribe(&instance.session).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -102,11 +95,10 @@ pub(super) async fn unsubscribe_consumer(
         (status = "default", description = "40903 after a subscription", body = ApiError),
     ))]
 pub(super) async fn assign_consumer(
-    Extension(session): Extension<Session>,
     instance: InUse,
     Json(request): Json<ConsumerPartitions>,
 ) -> Result<StatusCode, ApiError> {
-    instance.consumer.assign(&session, request.into_partitions()).await?;
+    instance.consumer.assign(&instance.session, request.into_partitions()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -119,14 +111,13 @@ pub(super) async fn assign_consumer(
         (status = "default", description = "40403 for an unknown instance", body = ApiError),
     ))]
 pub(super) async fn get_consumer_assignment(
-    Extension(session): Extension<Session>,
     instance: InUse,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let media_type = response_type(&headers)?;
     let assignment = instance.consumer.assignment();
     let bytes = assignment.iter().map(|partition| PARTITION_BYTES + partition.topic.len()).sum();
-    reply::large_json(&session, media_type, bytes, move || {
+    reply::large_json(&instance.session, media_type, bytes, move || {
         let partitions = assignment.iter().map(|partition| TopicAndPartition {
             topic: partition.topic.to_string(),
             partition: partition.index.get(),
