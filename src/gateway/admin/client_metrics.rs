@@ -127,5 +127,7 @@ fn series(series: &Series) -> TelemetrySeries {
 }
 
 fn label_map(labels: &Labels) -> BTreeMap<String, String> {
-    labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    let mut map = BTreeMap::new();
+    map.extend(labels.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+    map
 }

@@ -9,8 +9,9 @@ use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_broker::topics::Mode;
 use highwater_gateway_service::admin::acls::operation_names;
-use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing};
+use highwater_gateway_service::admin::groups::{self, GroupDescription, GroupListing, GroupMember};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::admin::reset::{
     OffsetReset, PreviewedReset, ResetTarget, TopicScope, reset_offsets,
@@ -199,14 +200,8 @@ pub(super) async fn get_group_details(
         let by_topic = partitions.chunk_by(|a, b| a.topic == b.topic);
         let mut topics = by_topic.map(|partitions| partitions[0].topic.clone()).collect();
         let omitted_topics = truncation.apply(&mut topics);
-        let (total, partitions) = if query.list == Some(Listed::Members) {
-            let total = cut_members(page, &mut group.members, |member| {
-                [&member.client_id, &member.member_id, &member.client_host]
-            });
-            (total, Vec::new())
-        } else {
-            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag))
-        };
+        let (total, partitions) = query
+            .cut(page, &mut group.members, partitions, |row| (&row.topic, row.partition, row.lag));
         if query.list == Some(Listed::Partitions) {
             let named: HashSet<_> = partitions.iter().flat_map(|row| &row.member_id).collect();
             group.members.retain(|member| named.contains(&member.member_id));
@@ -284,14 +279,18 @@ impl GroupResetResponse {
 
 impl PartitionsQuery {
     /// Returns the number of matching partitions, and the page of them. `describe` gives the topic,
-    /// the partition and the lag of a row.
+    /// the partition and the lag of a row. With `list=members`, it cuts `members` instead.
     pub(super) fn cut<T>(
         &self,
         page: Page,
+        members: &mut Vec<GroupMember>,
         mut rows: Vec<T>,
         describe: fn(&T) -> (&str, i32, Option<i64>),
     ) -> (usize, Vec<T>) {
         let page = page.unlimited_by_default();
+        if self.list == Some(Listed::Members) {
+            return (cut_members(&page, members), Vec::new());
+        }
         let matcher = page.matcher();
         rows.retain(|row| {
             let (topic, partition, _) = describe(row);
@@ -305,26 +304,23 @@ impl PartitionsQuery {
     }
 }
 
-/// Keeps the page of `members`, and returns the number of matching ones. `describe` gives the
-/// client id, the member id and the host.
-pub(super) fn cut_members<T>(
-    page: Page,
-    members: &mut Vec<T>,
-    describe: fn(&T) -> [&String; 3],
-) -> usize {
-    let page = page.unlimited_by_default();
+/// Keeps the page of `members`, and returns the number of matching ones.
+fn cut_members(page: &Page, members: &mut Vec<GroupMember>) -> usize {
+    fn texts(member: &GroupMember) -> [&String; 3] {
+        [&member.client_id, &member.member_id, &member.client_host]
+    }
     let matcher = page.matcher();
-    members.retain(|member| matcher.matches_with(describe(member)[0], describe(member)));
-    members.sort_by(|a, b| describe(a).cmp(&describe(b)));
+    members.retain(|member| matcher.matches_with(&member.client_id, texts(member)));
+    members.sort_by(|a, b| texts(a).cmp(&texts(b)));
     let total = members.len();
-    *members = page.by_name(std::mem::take(members), |member| describe(member)[0]);
+    *members = page.by_name(std::mem::take(members), |member| &member.client_id);
     total
 }
 
 impl GroupResetRequest {
     pub(super) fn into_parts(self) -> Result<(Vec<TopicScope>, ResetTarget, Mode), ApiError> {
         let Self { to, value, topics, partitions, dry_run } = self;
-        let mode = if dry_run { Mode::ValidateOnly } else { Mode::Apply };
+        let mode = mode(dry_run);
         let target = match (to, value, partitions) {
             (ResetKind::Preview, None, Some(previewed))
                 if !previewed.is_empty() && topics.is_none() =>

@@ -9,12 +9,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
-use highwater_broker::topics::Mode;
 use highwater_config::share::is_share_config;
 use highwater_config::{DescribedConfig, Source};
 use highwater_gateway_service::admin::acls::operation_names;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
@@ -25,7 +25,7 @@ use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::groups::{GroupResetRequest, GroupResetResponse, Listed, PartitionsQuery, cut_members};
+use super::groups::{GroupResetRequest, GroupResetResponse, Listed, PartitionsQuery};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -179,14 +179,8 @@ pub(super) async fn get_queue(
         let mut summary = QueueSummary::of(&queue);
         summary.omitted_topics = truncation.apply(&mut summary.topics);
         let Queue { mut members, partitions, .. } = queue;
-        let (total, partitions) = if query.list == Some(Listed::Members) {
-            let total = cut_members(page, &mut members, |member| {
-                [&member.client_id, &member.member_id, &member.client_host]
-            });
-            (total, Vec::new())
-        } else {
-            query.cut(page, partitions, |row| (&row.topic, row.partition, row.lag))
-        };
+        let (total, partitions) =
+            query.cut(page, &mut members, partitions, |row| (&row.topic, row.partition, row.lag));
         if query.list == Some(Listed::Partitions) {
             members.clear();
         }
@@ -236,7 +230,7 @@ pub(super) async fn alter_queue_configs(
     if let Some(name) = changes.configs.keys().find(|name| !is_share_config(name)) {
         return Err(ApiError::new(422, format_args!("{name} is not a config of share groups")));
     }
-    let mode = if changes.dry_run { Mode::ValidateOnly } else { Mode::Apply };
+    let mode = mode(changes.dry_run);
     let changes = changes.configs.into_iter().collect();
     configs::alter(&session, &ConfigOwner::Group(group), changes, mode).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -13,9 +13,9 @@ use highwater_gateway_service::admin::{blocking, offsets};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
+use highwater_gateway_service::partition_indexes;
 use highwater_metadata::Topic;
 use highwater_security::acl::Resource;
-use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -259,16 +259,13 @@ fn kind(overrides: &Overrides) -> &'static str {
 }
 
 fn records(logs: &DescribableLogs, topic: &Topic) -> Option<i64> {
-    let offsets = indexes(topic).map(|index| logs.get(topic, index).offsets());
+    let offsets =
+        partition_indexes(topic.partitions.len()).map(|index| logs.get(topic, index).offsets());
     offsets.map(|offsets| offsets.map(|(start, end)| end.get() - start.get())).sum()
 }
 
 fn size_bytes(logs: &DescribableLogs, topic: &Topic) -> Option<u64> {
-    indexes(topic).map(|index| logs.size_bytes(topic, index)).sum()
-}
-
-fn indexes(topic: &Topic) -> impl Iterator<Item = PartitionIndex> {
-    (0..).take(topic.partitions.len()).map(PartitionIndex::new)
+    partition_indexes(topic.partitions.len()).map(|index| logs.size_bytes(topic, index)).sum()
 }
 
 /// Get a topic with the offsets and size of each partition

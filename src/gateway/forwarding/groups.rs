@@ -52,7 +52,8 @@ pub(crate) async fn forward_to_coordinator(
 impl GroupRoute {
     pub(super) fn of(request: &Request, link: Arc<Link>) -> Option<Self> {
         let path = request.uri().path();
-        let call = CallKind::with_group(path).filter(|_| reply::is_grpc(request.headers()));
+        let call =
+            if reply::is_grpc(request.headers()) { CallKind::with_group(path) } else { None };
         let concerns_group = call.is_some() || is_below_any(path, &GROUP_PATHS);
         concerns_group.then(|| {
             let authorization = request.headers().get(header::AUTHORIZATION).cloned();

@@ -65,16 +65,7 @@ impl Health for Probes {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.open_watch(&request).map(Response::new)
-    }
-}
-
-impl Probes {
-    fn open_watch(
-        &self,
-        request: &Request<HealthCheckRequest>,
-    ) -> Result<BoxStream<HealthCheckResponse>, Status> {
-        let (session, probe) = self.parse(request)?;
+        let (session, probe) = self.parse(&request)?;
         let _permit = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("too many watches (highwater.gateway.connections.max)")
         })?;
@@ -84,9 +75,11 @@ impl Probes {
             let status = watch.next_change().await?;
             Some((Ok(HealthCheckResponse { status: status.into() }), watch))
         });
-        Ok(Box::pin(changes))
+        Ok(Response::new(Box::pin(changes)))
     }
+}
 
+impl Probes {
     fn parse(
         &self,
         request: &Request<HealthCheckRequest>,

@@ -101,17 +101,14 @@ impl Server {
         let caller = Caller::of_gateway(peer.address, self.security_listener);
         let session = sessions.open(caller);
         let tls = session.tls_listeners().iter().find(|tls| tls.name == listener.name);
+        let hosts = settings.listeners.iter().map(|listener| listener.advertised_host.clone());
         let origin = Origin {
             client: peer.address,
             local_address: socket.local_addr()?.ip().to_canonical(),
             principal: Principal::ANONYMOUS,
             has_tls: tls.is_some(),
             security: self.security.clone(),
-            hosts: settings
-                .listeners
-                .iter()
-                .map(|listener| listener.advertised_host.clone())
-                .collect(),
+            hosts: hosts.collect(),
         };
         let Some(tls) = tls else {
             return self.exchange(Box::new(socket), origin, peer, tasks, Remote::Client).await;

@@ -120,7 +120,8 @@ impl Registry {
             let found = self.look_up(candidate, Purpose::Registration).await;
             found.map(|found| found.is_some_and(|found| !found.is_deleted))
         };
-        if let Some(relative) = relative.filter(|_| rights::may_read(session, &subject))
+        if let Some(relative) = relative
+            && rights::may_read(session, &subject)
             && !is_live(&sent).await?
         {
             let relative = self.candidate(session, subject, relative).await?;
@@ -250,10 +251,9 @@ impl Candidate {
         let ids = state.ids(&definition.context).of(definition);
         let versions = ids.filter_map(|id| state.version_with_id(&self.subject, id));
         let found =
-            versions.filter(|version| !version.is_deleted).max_by_key(|version| version.version);
-        let found = found
-            .filter(|found| self.preferred_version.is_none_or(|version| version == found.version));
-        found.filter(|_| self.accepts_sent_contract(state, purpose)).cloned()
+            versions.filter(|version| !version.is_deleted).max_by_key(|version| version.version)?;
+        let is_preferred = self.preferred_version.is_none_or(|version| version == found.version);
+        (is_preferred && self.accepts_sent_contract(state, purpose)).then(|| found.clone())
     }
 }
 

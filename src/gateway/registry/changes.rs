@@ -166,10 +166,8 @@ pub(super) fn delete_mode(state: &State, subject: String, within: Vec<String>) -
         return Err(errors::subject_not_found(&subject));
     }
     let scopes = within.into_iter().chain(old.map(|_| subject));
-    Ok((
-        scopes.map(|subject| Record::Mode { subject, mode: None }).collect(),
-        old.unwrap_or_default(),
-    ))
+    let records = scopes.map(|subject| Record::Mode { subject, mode: None });
+    Ok((records.collect(), old.unwrap_or_default()))
 }
 
 /// True if the scope has settings without any record.
@@ -192,8 +190,8 @@ fn check_unreferenced(
     versions: &[&SchemaVersion],
     deletion: Deletion,
 ) -> Result<(), ApiError> {
-    let deleted: BTreeSet<_> =
-        versions.iter().map(|version| (&version.subject, version.version)).collect();
+    let mut deleted = BTreeSet::new();
+    deleted.extend(versions.iter().map(|version| (&version.subject, version.version)));
     let remains = |version: &SchemaVersion| {
         !deleted.contains(&(&version.subject, version.version))
             && (deletion == Deletion::Permanent || !version.is_deleted)
@@ -223,15 +221,12 @@ fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
 
 /// A subject loses its settings when its last version is deleted permanently.
 fn forget_settings(state: &State, subject: &str) -> Vec<Record> {
-    let mode = state
-        .settings
-        .modes
-        .get(subject)
-        .map(|_| Record::Mode { subject: subject.into(), mode: None });
-    let config = state
-        .settings
-        .configs
-        .get(subject)
-        .map(|_| Record::Config { subject: subject.into(), config: None });
-    mode.into_iter().chain(config).collect()
+    let mut records = Vec::new();
+    if state.settings.modes.contains_key(subject) {
+        records.push(Record::Mode { subject: subject.into(), mode: None });
+    }
+    if state.settings.configs.contains_key(subject) {
+        records.push(Record::Config { subject: subject.into(), config: None });
+    }
+    records
 }

@@ -116,13 +116,8 @@ impl Registry {
         text: String,
     ) -> Result<Option<String>, ApiError> {
         let parse = move |this: &Self| {
-            let definition = Definition::new(
-                DEFAULT_CONTEXT,
-                format,
-                &text,
-                Vec::new(),
-                StoredContract::default(),
-            );
+            let contract = StoredContract::default();
+            let definition = Definition::new(DEFAULT_CONTEXT, format, &text, Vec::new(), contract);
             this.parse_sent(None, &definition)
         };
         let schema = self.work(parse).await.map_err(|error| ApiError::new(42201, error))?;
@@ -246,10 +241,8 @@ impl Encoder {
     /// Protobuf's first message is used. The time is proportional to the size of `json`.
     pub fn encode(&self, json: &str) -> Result<Vec<u8>, ApiError> {
         let payload = self.schema.encode(json, None).map_err(|cause| {
-            ApiError::new(
-                42203,
-                format_args!("the data does not match schema {}: {cause}", self.id),
-            )
+            let message = format!("the data does not match schema {}: {cause}", self.id);
+            ApiError::new(42203, message)
         })?;
         Ok(SchemaId::Number(self.id).frame(&payload))
     }
@@ -295,15 +288,13 @@ impl Decoder {
     fn find(&self, framed: Framed<'_>, subject: &str) -> Result<SchemaVersion, DecodeError> {
         let Framed { id, origin, .. } = framed;
         let view = View { state: &self.registry.state(), session: &self.session };
-        let in_doubt = |ApiError { message: cause, .. }| match view
-            .state
-            .versions_anywhere(id)
-            .find(|other| view.may_read(other))
-        {
-            Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
-            None => DecodeError::MaybeLost(cause),
-        };
-        let found = view.find_id(IdLookup { id, scope: subject, origin }).map_err(in_doubt)?;
+        let found = view.find_id(IdLookup { id, scope: subject, origin }).map_err(|doubt| {
+            let cause = doubt.message;
+            match view.state.versions_anywhere(id).find(|other| view.may_read(other)) {
+                Some(candidate) => DecodeError::Unavailable { schema_id: candidate.id, cause },
+                None => DecodeError::MaybeLost(cause),
+            }
+        })?;
         found.cloned().ok_or_else(|| match view.state.has_missed_records() {
             true => DecodeError::MaybeLost(format!(
                 "schema {id} is not registered, and records of _schemas are lost; import it"

@@ -97,8 +97,10 @@ impl Registry {
 
 impl<'a> View<'a> {
     pub(super) fn follow_alias(self, subject: String) -> String {
-        let target = self.state.settings.target_of(&subject);
-        target.filter(|_| may_read(self.session, &subject)).unwrap_or(subject)
+        match self.state.settings.target_of(&subject) {
+            Some(target) if may_read(self.session, &subject) => target,
+            _ => subject,
+        }
     }
 
     /// In ascending order. Fails if the subject has no version, or only hidden ones.

@@ -96,11 +96,8 @@ impl Registry {
                 format_args!("another writer of _schemas took the id {}; try again", new.id);
             return Err(ApiError::new(503, cause));
         }
-        Ok(state
-            .version(&new.subject, new.version)
-            .filter(|stored| stored.id == new.id)
-            .cloned()
-            .unwrap_or(new))
+        let stored = state.version(&new.subject, new.version).filter(|stored| stored.id == new.id);
+        Ok(stored.cloned().unwrap_or(new))
     }
 
     /// A caller who may only read gets the id of a lost schema without a repair.
@@ -235,11 +232,10 @@ impl Registry {
                 self.are_same(&old, new, candidate.spelling)?
                     && (new.contract.is_empty() || has_contract(&old, &candidate.contract))
             }
-            None => self
-                .state()
-                .ids(&new.context)
-                .reservation(id)
-                .is_none_or(|digest| digest == new.digest),
+            None => {
+                let reserved = self.state().ids(&new.context).reservation(id);
+                reserved.is_none_or(|digest| digest == new.digest)
+            }
         };
         let refusal = || format!("Overwrite new schema with id {id} is not permitted.");
         if is_free { Ok(id) } else { Err(errors::not_permitted(refusal())) }
@@ -253,13 +249,9 @@ impl Registry {
     ) -> Result<(), ApiError> {
         let config = &self.state().settings.effective_config(subject);
         let earlier: Vec<_> = self.state().live_versions(subject).cloned().collect();
-        match self
-            .violations(&Successor { subject, schema, contract, config }, &earlier)?
-            .as_slice()
-        {
-            [] => Ok(()),
-            messages => Err(errors::incompatible(subject, messages)),
-        }
+        let messages =
+            self.violations(&Successor { subject, schema, contract, config }, &earlier)?;
+        if messages.is_empty() { Ok(()) } else { Err(errors::incompatible(subject, &messages)) }
     }
 }
 
@@ -324,9 +316,12 @@ fn check_admission(state: &State, candidate: &Candidate, wanted: Wanted) -> Resu
         let feature = format!("{name}, which the config of {subject} has; delete that config");
         return Err(errors::unsupported(&feature));
     }
-    let rules =
-        candidate.contract.rule_set.as_ref().filter(|_| config.validate_rules != Some(false));
-    rules.map_or(Ok(()), |rules| rules.validate().map_err(errors::invalid_rule_set))
+    if let Some(rules) = &candidate.contract.rule_set
+        && config.validate_rules != Some(false)
+    {
+        rules.validate().map_err(errors::invalid_rule_set)?;
+    }
+    Ok(())
 }
 
 /// An imported schema may be a lost one, and the numbers of its references may have been given to
@@ -400,7 +395,7 @@ fn records_before_import(state: &State, new: &SchemaVersion, wanted: WantedVersi
     let replaced = state.version(&new.subject, new.version).filter(|old| old.id != new.id);
     let reservation = replaced.map(SchemaVersion::reservation);
     let names_version = matches!(wanted, WantedVersion::Number(_));
-    let confirmation = state.confirmation_of_import(new).filter(|_| names_version);
+    let confirmation = if names_version { state.confirmation_of_import(new) } else { None };
     reservation.into_iter().chain(confirmation).collect()
 }
 
@@ -434,9 +429,6 @@ fn records_of(state: &State, new: &SchemaVersion) -> Vec<Record> {
         let is_earlier_copy = old.is_deleted && old.id == new.id && old.version < new.version;
         is_earlier_copy && state.referrers(old).next().is_none()
     });
-    let removal = |old: &SchemaVersion| Record::RemoveSchema {
-        subject: old.subject.to_string(),
-        version: old.version,
-    };
-    listing.into_iter().chain([Record::Schema(new.clone())]).chain(replaced.map(removal)).collect()
+    let removals = replaced.map(SchemaVersion::tombstone);
+    listing.into_iter().chain([Record::Schema(new.clone())]).chain(removals).collect()
 }

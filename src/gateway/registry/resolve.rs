@@ -170,8 +170,10 @@ impl<'a> View<'a> {
         let target = self.state.settings.target_of(scope);
         let scope = target.as_deref().unwrap_or(scope);
         let context = names::context_of(scope);
-        let mut versions = self.state.versions_with_id(context, id);
-        versions.next().filter(|_| context == DEFAULT_CONTEXT || context == scope)
+        if context != DEFAULT_CONTEXT && context != scope {
+            return None;
+        }
+        self.state.versions_with_id(context, id).next()
     }
 }
 

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_broker::session::{Session, TopicRef};
+use highwater_broker::session::Session;
 use highwater_security::acl::Operation;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::error::ApiError;
 use super::read::NextOffset;
+use crate::{partition_indexes, topic_for};
 
 /// Keeps a cursor below the size limit of request headers.
 const PARTITIONS_MAX: usize = 2000;
@@ -40,11 +41,10 @@ impl Selection {
         named: Option<Vec<PartitionIndex>>,
     ) -> Result<Self, ApiError> {
         let metadata = session.metadata();
-        let found = metadata.topic_for(Operation::Read, TopicRef::Name(topic))?;
-        let found = found.ok_or_else(|| ApiError::unknown_topic(topic))?;
+        let found = topic_for(&metadata, Operation::Read, topic)?;
         let is_whole_topic = named.is_none();
-        let all = || (0..).map(PartitionIndex::new).take(found.partitions.len()).collect();
-        let mut partitions = named.unwrap_or_else(all);
+        let mut partitions =
+            named.unwrap_or_else(|| partition_indexes(found.partitions.len()).collect());
         partitions.sort_unstable();
         partitions.dedup();
         if let Some(missing) =

@@ -26,10 +26,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use highwater_broker::off_thread;
-use highwater_broker::session::{ApiRights, Session};
+use highwater_broker::session::{ApiRights, MetadataView, Session, TopicRef};
+use highwater_coordinator::groups::Client;
 use highwater_env::{BytePermit, Pool};
+use highwater_metadata::Topic;
 use highwater_security::Principal;
 use highwater_security::acl::{Operation, ResourceType};
+use highwater_types::PartitionIndex;
 
 use self::error::ApiError;
 
@@ -58,6 +61,27 @@ pub(crate) fn open_session(session: &Session, principal: Principal) -> Session {
 
 pub fn open_unmetered_session(session: &Session, principal: Principal) -> Session {
     session.authenticated_as(principal).for_api(&GATEWAY)
+}
+
+/// The client that a group records for a member or a commit of the gateway.
+pub(crate) fn group_client(session: &Session) -> Client {
+    Client { id: CLIENT_ID.into(), host: format!("/{}", session.caller().address.ip()).into() }
+}
+
+/// Finds a topic, and checks the caller's right to `operation` on it.
+pub(crate) fn topic_for<'a>(
+    metadata: &'a MetadataView,
+    operation: Operation,
+    name: &str,
+) -> Result<&'a Topic, ApiError> {
+    metadata
+        .topic_for(operation, TopicRef::Name(name))?
+        .ok_or_else(|| ApiError::unknown_topic(name))
+}
+
+/// All partitions of a topic that has `count`.
+pub fn partition_indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
+    (0..).take(count).map(PartitionIndex::new)
 }
 
 /// Runs `work`, which takes a time proportional to `bytes`, on the blocking pool if it is long.

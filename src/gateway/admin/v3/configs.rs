@@ -4,11 +4,11 @@
 use axum::http::StatusCode;
 use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source, table};
-use highwater_gateway_rest::v3::request::{Body, Failure, Reply, mode, not_found};
+use highwater_gateway_rest::v3::request::{Body, Failure, Reply, not_found};
 use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList, one};
-use highwater_gateway_service::admin::cluster;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner, source_name};
 use highwater_gateway_service::admin::topics::TopicSummary;
+use highwater_gateway_service::admin::{cluster, mode};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Routes;
 use highwater_gateway_service::http::description::operations;
@@ -188,7 +188,7 @@ async fn alter_configs(
         (_, None) => Err(ApiError::new(400, format_args!("{name} needs a value or DELETE"))),
     };
     let changes = request.data.into_iter().map(change).collect::<Result<_, _>>()?;
-    alter(&cluster, path, changes, mode(request.validate_only)).await
+    alter(&cluster, path, changes, mode(request.validate_only == Some(true))).await
 }
 
 /// Unlike the Kafka protocol, this API rejects every unknown name.

@@ -10,7 +10,6 @@ use highwater_gateway_service::admin::topics::{self, PartitionDescription};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Routes;
 use highwater_gateway_service::http::extract::{Path, Query};
-use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
@@ -195,9 +194,7 @@ async fn no_reassignments(cluster: &Cluster, topic: &str) -> Reply {
 }
 
 fn find(cluster: &Cluster, path: &PartitionPath) -> Result<PartitionDescription, Failure> {
-    let mut partitions = topics::describe(&cluster.session, &path.topic)?.partitions.into_iter();
-    let unknown = || ApiError::unknown_partition(&path.topic, PartitionIndex::new(path.partition));
-    Ok(partitions.find(|partition| partition.partition == path.partition).ok_or_else(unknown)?)
+    Ok(topics::describe_partition(&cluster.session, &path.topic, path.partition)?)
 }
 
 /// The path and the resource name of a partition.

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use highwater_broker::topics::Mode;
-use highwater_gateway_rest::v3::request::{Body, Failure, Reply, TopicPath, mode};
+use highwater_broker::topics::{Assignment, Mode, TopicSpec};
+use highwater_gateway_rest::v3::request::{Body, Failure, Reply, TopicPath};
 use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use highwater_gateway_service::admin::acls::operation_names;
-use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
+use highwater_gateway_service::admin::mode;
+use highwater_gateway_service::admin::topics::{self, TopicSummary};
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::quoted;
 use highwater_security::acl;
+use highwater_types::{BrokerId, PartitionIndex};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -103,16 +105,18 @@ pub(super) async fn v3_create_topic(
     cluster: Cluster,
     Body(request): Body<CreateTopicRequestData>,
 ) -> Reply {
-    let mode = mode(request.validate_only);
-    let assignments: Vec<_> = request.replicas_assignments.into_iter().flatten().collect();
+    let mode = mode(request.validate_only == Some(true));
+    let mut spec = TopicSpec::with_defaults(&request.topic_name);
+    for (partition, replicas) in request.replicas_assignments.into_iter().flatten() {
+        let replicas = replicas.into_iter().map(BrokerId::new).collect();
+        spec.assignments.push(Assignment { partition: PartitionIndex::new(partition), replicas });
+    }
+    if spec.assignments.is_empty() {
+        spec.partitions = request.partitions_count.unwrap_or(-1);
+        spec.replication_factor = request.replication_factor.unwrap_or(-1);
+    }
     let configs = request.configs.into_iter().flatten();
-    let spec = TopicSpec {
-        name: request.topic_name,
-        partitions: request.partitions_count.filter(|_| assignments.is_empty()),
-        replication_factor: request.replication_factor.filter(|_| assignments.is_empty()),
-        assignments,
-        configs: configs.map(|config| (config.name, config.value.map(|value| value.0))).collect(),
-    };
+    spec.configs.extend(configs.map(|config| (config.name, config.value.map(|value| value.0))));
     let data = TopicData::of(&cluster, &topics::create(&cluster.session, spec, mode).await?);
     let status = if mode == Mode::Apply { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, data.resource.location(), one(&data)).into_response())

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use highwater_broker::OffsetQuery;
+use highwater_broker::topics::TopicSpec;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
-use highwater_gateway_service::admin::topics::{self, TopicSpec, TopicSummary};
-use highwater_gateway_service::admin::{cluster, offsets};
+use highwater_gateway_service::admin::topics::{self, TopicSummary};
+use highwater_gateway_service::admin::{cluster, mode, offsets};
 use highwater_gateway_service::error::ApiError;
 use highwater_types::PartitionIndex;
 use tonic::{Request, Status};
 
 use super::Services;
 use super::api::Admin;
-use super::convert::{self, count, invalid, mode};
+use super::convert::{self, count, invalid};
 use crate::proto::config_resource::Resource;
 use crate::proto::list_offsets_request::Query;
 use crate::proto::*;
@@ -76,10 +77,10 @@ impl Admin for Services {
         request: Request<Encoded<CreateTopicRequest>>,
     ) -> Reply<CreateTopicResponse> {
         let (call, request) = Call::unary(request).await?;
-        let replication_factor = request.replication_factor.map(i16::try_from).transpose();
+        let replication_factor = i16::try_from(request.replication_factor.unwrap_or(-1));
         let spec = TopicSpec {
             name: request.topic,
-            partitions: request.partition_count,
+            partitions: request.partition_count.unwrap_or(-1),
             replication_factor: replication_factor
                 .map_err(|_| invalid("replication_factor is out of range"))?,
             assignments: Vec::new(),
@@ -174,17 +175,13 @@ fn select(topic: &TopicSummary, given: Vec<i32>) -> Result<BTreeSet<i32>, ApiErr
 }
 
 fn owner(resource: Option<ConfigResource>) -> Result<ConfigOwner, ApiError> {
-    Ok(
-        match resource
-            .and_then(|resource| resource.resource)
-            .ok_or_else(|| invalid("resource is required"))?
-        {
-            Resource::Topic(name) => ConfigOwner::Topic(name),
-            Resource::Group(name) => ConfigOwner::Group(name),
-            Resource::Broker(id) => ConfigOwner::Broker(id),
-            Resource::AllBrokers(_) => ConfigOwner::Cluster,
-        },
-    )
+    match resource.and_then(|resource| resource.resource) {
+        Some(Resource::Topic(name)) => Ok(ConfigOwner::Topic(name)),
+        Some(Resource::Group(name)) => Ok(ConfigOwner::Group(name)),
+        Some(Resource::Broker(id)) => Ok(ConfigOwner::Broker(id)),
+        Some(Resource::AllBrokers(_)) => Ok(ConfigOwner::Cluster),
+        None => Err(invalid("resource is required")),
+    }
 }
 
 impl From<TopicSummary> for Topic {

@@ -1,7 +1,6 @@
 //! Conversions between the messages of `common.proto` and the types of the services.
 
 use highwater_broker::OffsetQuery;
-use highwater_broker::topics::Mode;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::produce::{RecordResult, Written};
 use highwater_log::{Isolation, OwnedRecord};
@@ -63,10 +62,6 @@ pub(super) fn position(at: proto::Position) -> Result<(PartitionIndex, Offset), 
 
 pub(super) fn count(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
-}
-
-pub(super) fn mode(dry_run: bool) -> Mode {
-    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
 }
 
 pub(super) fn isolation(value: i32) -> Result<Isolation, ApiError> {

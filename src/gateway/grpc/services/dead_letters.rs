@@ -4,13 +4,14 @@ use highwater_broker::redrive::{
     Cause, DeadLetter, Filter, Letter, LetterState, ListOptions, Location, PurgeOptions,
     RedriveOptions,
 };
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::dead_letters;
 use highwater_gateway_service::error::ApiError;
 use tonic::Request;
 
 use super::Services;
 use super::api::DeadLetters;
-use super::convert::{self, PAGE_SIZE_DEFAULT, known, limit_or, mode, page_token};
+use super::convert::{self, PAGE_SIZE_DEFAULT, known, limit_or, page_token};
 use crate::proto::purge_dead_letters_response::Kept;
 use crate::proto::{
     self, DeadLetterCause, DeadLetterFilter, DeadLetterState, ListDeadLettersRequest,

@@ -3,6 +3,7 @@
 use highwater_broker::OffsetQuery;
 use highwater_gateway_service::admin::groups::{self, GroupListing, GroupMember};
 use highwater_gateway_service::admin::lag::{self, PartitionLag};
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::admin::reset::{
     OffsetReset, ResetTarget, TopicScope, reset_offsets,
 };
@@ -11,7 +12,7 @@ use tonic::Request;
 
 use super::Services;
 use super::api::Groups;
-use super::convert::{self, count, invalid, mode};
+use super::convert::{self, count, invalid};
 use crate::proto::reset_offsets_request::Target;
 use crate::proto::{
     DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, DescribeGroupResponse, Group,
@@ -30,9 +31,8 @@ impl Groups for Services {
     ) -> Reply<ListGroupsResponse> {
         let (call, ListGroupsRequest { states, types }) = Call::unary(request).await?;
         if states.len().max(types.len()) > FILTER_VALUES_MAX {
-            return Err(
-                invalid(format!("give at most {FILTER_VALUES_MAX} states and types")).into()
-            );
+            let message = format!("give at most {FILTER_VALUES_MAX} states and types");
+            return Err(invalid(message).into());
         }
         let admits = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
@@ -101,17 +101,17 @@ pub(super) fn scopes(topics: Vec<TopicSelection>) -> Vec<TopicScope> {
 }
 
 pub(super) fn reset_target(target: Option<Target>) -> Result<ResetTarget, ApiError> {
-    Ok(
-        match target.ok_or_else(|| invalid("give one of boundary, offset, shift and timestamp"))? {
-            Target::Boundary(boundary) => match convert::boundary(boundary)? {
-                OffsetQuery::Earliest => ResetTarget::Earliest,
-                _ => ResetTarget::Latest,
-            },
-            Target::Offset(offset) => ResetTarget::Offset(offset),
-            Target::Shift(shift) => ResetTarget::Shift(shift),
-            Target::Timestamp(time) => ResetTarget::Timestamp(convert::timestamp(time)?.get()),
+    let target =
+        target.ok_or_else(|| invalid("give one of boundary, offset, shift and timestamp"))?;
+    Ok(match target {
+        Target::Boundary(boundary) => match convert::boundary(boundary)? {
+            OffsetQuery::Earliest => ResetTarget::Earliest,
+            _ => ResetTarget::Latest,
         },
-    )
+        Target::Offset(offset) => ResetTarget::Offset(offset),
+        Target::Shift(shift) => ResetTarget::Shift(shift),
+        Target::Timestamp(time) => ResetTarget::Timestamp(convert::timestamp(time)?.get()),
+    })
 }
 
 impl From<GroupListing> for Group {

@@ -123,13 +123,8 @@ impl Membership {
                 polled = self.poll() => polled,
             };
             match polled {
-                Ok(polled)
-                    if polled
-                        .partitions
-                        .iter()
-                        .all(|records| announced.contains(&records.partition)) =>
-                {
-                    self.send_records(polled).await?;
+                Ok(polled) if is_announced(&polled, &announced) => {
+                    self.send_records(polled).await?
                 }
                 // The next poll returns these records again, after their partitions are announced.
                 Ok(_) => {}
@@ -167,12 +162,8 @@ impl Membership {
         for PolledPartition { partition: Partition { topic, index }, records } in partitions {
             self.credits.spend(records.len());
             let records = convert::records(index, records);
-            self.send(Response::Batch(Batch {
-                topic: topic.to_string(),
-                partition: index.get(),
-                records,
-            }))
-            .await?;
+            let batch = Batch { topic: topic.to_string(), partition: index.get(), records };
+            self.send(Response::Batch(batch)).await?;
         }
         drop(memory);
         quotas::pause(&self.call.session, &self.call.context.stopping).await;
@@ -182,6 +173,10 @@ impl Membership {
     async fn send(&self, response: Response) -> Result<(), Status> {
         self.outbox.send(ConsumeResponse { response: Some(response) }).await
     }
+}
+
+fn is_announced(polled: &Polled, announced: &BTreeSet<Partition>) -> bool {
+    polled.partitions.iter().all(|records| announced.contains(&records.partition))
 }
 
 /// The partitions of `these` that are not in `others`, if there are any.

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::queue::describe::{self, Queue};
 use highwater_gateway_service::queue::{Receive, Received, change};
 use tonic::{Request, Streaming};
 
-use super::Services;
 use super::api::Queues;
-use super::convert::{limit_or, mode};
+use super::convert::limit_or;
 use super::groups::{reset_target, scopes};
-use super::receiving;
+use super::{Services, receiving};
 use crate::proto::{
     self, AcknowledgeRequest, AcknowledgeResponse, DeleteQueueRequest, DeleteQueueResponse,
     DescribeQueueRequest, DescribeQueueResponse, ListQueuesRequest, ListQueuesResponse,

@@ -104,10 +104,8 @@ fn new_schedule(
 }
 
 fn selector(selector: Option<ScheduleSelector>) -> Result<Selector, ApiError> {
-    match selector
-        .and_then(|selector| selector.selector)
-        .ok_or_else(|| invalid("schedule is required"))?
-    {
+    let selector = selector.and_then(|selector| selector.selector);
+    match selector.ok_or_else(|| invalid("schedule is required"))? {
         schedule_selector::Selector::Id(id) => Ok(Selector::Id(id)),
         schedule_selector::Selector::Position(at) => {
             convert::position(at).map(|(partition, offset)| Selector::At(partition, offset))

@@ -144,21 +144,17 @@ impl EncodedRecords {
     }
 
     pub(super) fn copy(&self) -> Vec<NewRecord> {
+        (0..self.count()).map(|index| self.copy_of(index)).collect()
+    }
+
+    fn copy_of(&self, index: usize) -> NewRecord {
+        let RecordRef { partition, timestamp, key, value } = self.record(index);
         let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-        let record = |index| {
-            let RecordRef { partition, timestamp, key, value } = self.record(index);
-            let headers = self.headers(index);
-            let headers =
-                headers.map(|header| (String::from_utf8_lossy(header.0).into(), owned(header.1)));
-            NewRecord {
-                partition,
-                timestamp,
-                key: owned(key),
-                value: owned(value),
-                headers: headers.collect(),
-            }
-        };
-        (0..self.count()).map(record).collect()
+        let headers = self.headers(index);
+        let headers = headers
+            .map(|(name, value)| (String::from_utf8_lossy(name).into(), owned(value)))
+            .collect();
+        NewRecord { partition, timestamp, key: owned(key), value: owned(value), headers }
     }
 }
 

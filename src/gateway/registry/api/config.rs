@@ -90,8 +90,8 @@ async fn set_subject_config(
     check_new_name(&subject)?;
     rights::authorize(&session, Operation::AlterConfigs, &subject)?;
     let written = registry.write(&session, move |registry| {
-        let alias = if request.names_alias() { Alias::Named } else { Alias::Kept };
-        let confirmation = if request.names_level() {
+        let alias = if request.alias.is_some() { Alias::Named } else { Alias::Kept };
+        let confirmation = if request.compatibility.is_some() {
             registry.state().confirmation_of_level(&subject)
         } else {
             None

@@ -20,14 +20,14 @@ type Change<T> = Option<Option<T>>;
 pub(super) struct RegistryConfigUpdate {
     #[serde(alias = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<CompatibilityLevel>)]
-    compatibility: Option<String>,
+    pub(super) compatibility: Option<String>,
     /// Treat every request as if it had `normalize=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     normalize: Option<bool>,
     /// The subject that this one stands for.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
-    alias: Change<String>,
+    pub(super) alias: Change<String>,
     /// Refuse the fields that the property `confluent:reserved` names.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<bool>)]
@@ -66,14 +66,6 @@ pub(super) struct RegistryConfigUpdate {
 }
 
 impl RegistryConfigUpdate {
-    pub(super) fn names_alias(&self) -> bool {
-        self.alias.is_some()
-    }
-
-    pub(super) fn names_level(&self) -> bool {
-        self.compatibility.is_some()
-    }
-
     /// Returns the new config, and the request as the response repeats it.
     pub(super) fn apply_to(mut self, mut config: Config) -> Result<(Config, Self), ApiError> {
         self.check_others()?;

@@ -2,6 +2,7 @@
 
 use highwater_broker::session::Session;
 
+use super::model::SchemaVersion;
 use super::names::DEFAULT_CONTEXT;
 use super::record::Record;
 use super::settings::Config;
@@ -17,53 +18,46 @@ pub(super) struct Change {
 impl Change {
     /// `None` for the registry's own bookkeeping.
     pub(super) fn of(record: &Record) -> Option<Self> {
-        let change = |action, subject: &str, details| {
-            Some(Self { action, subject: subject.to_owned(), details })
-        };
-        match record {
-            Record::Schema(schema) => {
-                let action = match schema.is_deleted {
-                    true => "soft-deleted a schema version",
-                    false => "registered a schema",
+        let (action, subject, details): (_, &str, _) = match record {
+            Record::Schema(SchemaVersion { subject, version, id, is_deleted, .. }) => {
+                let action = if *is_deleted {
+                    "soft-deleted a schema version"
+                } else {
+                    "registered a schema"
                 };
-                change(
-                    action,
-                    &schema.subject,
-                    format!("version {}, id {}", schema.version, schema.id),
-                )
+                (action, subject, format!("version {version}, id {id}"))
             }
-            Record::RemoveSchema { subject, version } => change(
-                "permanently deleted a schema version",
-                subject,
-                format!("version {version}"),
-            ),
+            Record::RemoveSchema { subject, version } => {
+                ("permanently deleted a schema version", subject, format!("version {version}"))
+            }
             Record::DeleteSubject { subject, version: Some(version) } => {
-                change("soft-deleted a subject", subject, format!("up to version {version}"))
+                ("soft-deleted a subject", subject, format!("up to version {version}"))
             }
             Record::DeleteSubject { subject, version: None } | Record::ClearSubject { subject } => {
-                change("permanently deleted a subject", subject, String::new())
+                ("permanently deleted a subject", subject, String::new())
             }
             Record::Config { subject, config: Some(config) } => {
-                change("set a schema registry config", subject, describe(config))
+                ("set a schema registry config", subject, describe(config))
             }
             Record::Config { subject, config: None } => {
-                change("deleted a schema registry config", subject, String::new())
+                ("deleted a schema registry config", subject, String::new())
             }
             Record::Mode { subject, mode: Some(mode) } => {
-                change("set a schema registry mode", subject, format!("{mode:?}"))
+                ("set a schema registry mode", subject, format!("{mode:?}"))
             }
             Record::Mode { subject, mode: None } => {
-                change("deleted a schema registry mode", subject, String::new())
+                ("deleted a schema registry mode", subject, String::new())
             }
             Record::Context { context, exists: false } => {
-                change("deleted a schema registry context", context, String::new())
+                ("deleted a schema registry context", context, String::new())
             }
             Record::Context { exists: true, .. }
             | Record::ReserveId { .. }
             | Record::SkipIds { .. }
             | Record::ConfirmVersion { .. }
-            | Record::Noop => None,
-        }
+            | Record::Noop => return None,
+        };
+        Some(Self { action, subject: subject.to_owned(), details })
     }
 
     pub(super) fn log(&self, caller: &Session) {

@@ -267,8 +267,9 @@ impl RuleSet {
                 (_, false, true) => Some("needs the mode WRITE, READ or WRITEREAD"),
                 _ => rule.problem(),
             };
-            problem
-                .map_or(Ok(()), |problem| Err(InvalidRule { name: rule.name.clone(), problem }))?;
+            if let Some(problem) = problem {
+                return Err(InvalidRule { name: rule.name.clone(), problem });
+            }
         }
         Ok(())
     }

@@ -161,7 +161,7 @@ impl State {
 
     /// True if `scope` may stand for a subject in a context that the state does not know about.
     pub(crate) fn is_context_in_doubt(&self, scope: &str) -> bool {
-        !self.missed.is_empty()
+        self.has_missed_records()
             && names::context_of(scope) == DEFAULT_CONTEXT
             && !names::is_context(scope)
     }

@@ -212,12 +212,12 @@ impl Registry {
                 .map(move |name| format!("the setting {name:?} of {scope:?} is not supported"))
         });
         let mut findings: Vec<_> = usage.into_iter().chain(configs).take(FINDINGS_MAX).collect();
-        let by_id = |version: &SchemaVersion| {
-            ((version.definition.context.clone(), version.id), version.clone())
-        };
-        let usable =
-            state.versions_in(ALL_CONTEXTS).filter(|version| !version.definition.is_unusable);
-        let schemas: BTreeMap<_, _> = usable.map(by_id).collect();
+        let mut schemas = BTreeMap::new();
+        for version in
+            state.versions_in(ALL_CONTEXTS).filter(|version| !version.definition.is_unusable)
+        {
+            schemas.insert((version.definition.context.clone(), version.id), version.clone());
+        }
         drop(state);
         let unserved = schemas.values().filter_map(
             |SchemaVersion { subject, version, definition, .. }| {

@@ -434,8 +434,10 @@ fn decode_confirmation(value: &[u8]) -> Result<Confirmation, UnreadableRecord> {
 fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {
     let Reservation { version, sha256 } = from_slice(value)?;
     let digest = STANDARD.decode(sha256).ok().and_then(|digest| digest.try_into().ok());
-    let digest = digest.filter(|_| version == RESERVATION_VERSION);
-    digest.ok_or(UnreadableRecord::Field("the reservation has an unknown version or no digest"))
+    match digest {
+        Some(digest) if version == RESERVATION_VERSION => Ok(digest),
+        _ => Err(UnreadableRecord::Field("the reservation has an unknown version or no digest")),
+    }
 }
 
 fn to_json(value: &impl Serialize) -> Vec<u8> {

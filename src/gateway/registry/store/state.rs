@@ -112,15 +112,15 @@ impl State {
     /// Clients need not know the context of their subjects.
     pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
         let is_qualified = names::context_of(subject) != DEFAULT_CONTEXT;
-        let others = self.in_contexts.get(subject).filter(|_| !is_qualified);
+        let others = if is_qualified { None } else { self.in_contexts.get(subject) };
         once(subject).chain(others.into_iter().flatten().map(|other| &**other))
     }
 
     /// The subjects for which the aliases named `subject` in other contexts stand, unless `subject`
     /// names a context.
     pub(crate) fn alias_targets(&self, subject: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let aliases = self.aliases_in_contexts.get(subject);
-        let aliases = aliases.filter(|_| names::context_of(subject) == DEFAULT_CONTEXT);
+        let is_qualified = names::context_of(subject) != DEFAULT_CONTEXT;
+        let aliases = if is_qualified { None } else { self.aliases_in_contexts.get(subject) };
         aliases.into_iter().flat_map(BTreeMap::values).map(String::as_str)
     }
 
@@ -533,11 +533,7 @@ fn numbers(ids: &Ids, id: SchemaId) -> impl Iterator<Item = i32> {
 fn references_of(version: &SchemaVersion) -> impl Iterator<Item = (String, i32, Box<str>, i32)> {
     let definition = &version.definition;
     definition.references.iter().map(|reference| {
-        (
-            definition.subject_of(reference),
-            reference.version,
-            definition.context.clone(),
-            version.id,
-        )
+        let subject = definition.subject_of(reference);
+        (subject, reference.version, definition.context.clone(), version.id)
     })
 }

@@ -11,7 +11,7 @@ use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::filter::RecordFilter;
 use highwater_gateway_service::http::extract::{Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::search::{Found, Order, Search, Stop, search};
+use highwater_gateway_service::search::{Found, Order, Search, StoppedBy, search};
 use highwater_types::Offset;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -26,7 +26,7 @@ use crate::shown::{Presenter, ShownRecord, SkippedOffsets, View};
 pub(super) struct SearchQuery {
     /// Which records come first; `oldest` by default.
     #[param(inline)]
-    order: Option<SearchOrder>,
+    order: Option<Order>,
     /// The most records on a page: 100 by default, at most 10000.
     limit: Option<usize>,
     /// The offset at which to start in each partition, inclusive in either order.
@@ -46,13 +46,6 @@ pub(super) struct SearchQuery {
     cursor: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum SearchOrder {
-    Oldest,
-    Newest,
-}
-
 #[derive(Debug, Serialize, ToSchema)]
 struct SearchPage {
     records: Vec<ShownRecord>,
@@ -68,16 +61,6 @@ struct SearchPage {
     /// Present if the filters have seen a key or value as stored, because it cannot be decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     decode_error: Option<String>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum StoppedBy {
-    End,
-    Limit,
-    ResponseSize,
-    Timeout,
-    MaxScanBytes,
 }
 
 /// Search a topic
@@ -118,10 +101,7 @@ impl SearchQuery {
             selection,
             filter: RecordFilter { from, to, ..filter },
             isolation,
-            order: match self.order {
-                None | Some(SearchOrder::Oldest) => Order::OldestFirst,
-                Some(SearchOrder::Newest) => Order::NewestFirst,
-            },
+            order: self.order.unwrap_or(Order::OldestFirst),
             offset: self.offset.map(|offset| Offset::new(signed(offset))),
             lateness_ms: self.lateness.map(signed),
             records_max: self.limit.unwrap_or(100),
@@ -138,14 +118,8 @@ impl SearchPage {
         let remaining = cursor.offsets.values().map(|([start, end], _)| end.get() - start.get());
         Self {
             records: records.into_iter().map(|(at, record)| presenter.show(at, record)).collect(),
-            cursor: (stop != Stop::End).then(|| cursor.to_string()),
-            stopped_by: match stop {
-                Stop::End => StoppedBy::End,
-                Stop::Records => StoppedBy::Limit,
-                Stop::PageSize => StoppedBy::ResponseSize,
-                Stop::Timeout => StoppedBy::Timeout,
-                Stop::ScannedBytes => StoppedBy::MaxScanBytes,
-            },
+            cursor: (stop != StoppedBy::End).then(|| cursor.to_string()),
+            stopped_by: stop,
             scanned_records: scanned.records,
             scanned_bytes: scanned.bytes,
             remaining_offsets: remaining.fold(0, i64::saturating_add),

@@ -6,10 +6,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use highwater_broker::redrive::{
-    Cause, DeadLetter, Filter, Letter, LetterState, ListOptions, PurgeOptions, RedriveOptions,
+    Cause, DeadLetter, Filter, Letter, LetterState, ListOptions, Page, PurgeOptions, RedriveOptions,
 };
 use highwater_broker::session::Session;
-use highwater_broker::topics::Mode;
+use highwater_gateway_service::admin::mode;
 use highwater_gateway_service::dead_letters;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
@@ -218,12 +218,10 @@ pub(super) async fn list_dead_letters(
     let (page, _memory) =
         dead_letters::list(&session, &of, options, &services.context.stopping).await?;
     let topic = of.topic.clone();
-    let listed = page.dead_letters;
-    let skipped = page.skipped;
-    let cursor = page.cursor;
     let build = move |presenter: &mut Presenter| {
-        let shown = listed.into_iter().map(|letter| ShownDeadLetter::new(letter, presenter));
-        DeadLetterPage { topic: of.topic.clone(), dead_letters: shown.collect(), skipped, cursor }
+        let Page { dead_letters, skipped, cursor, .. } = page;
+        let shown = dead_letters.into_iter().map(|letter| ShownDeadLetter::new(letter, presenter));
+        DeadLetterPage { topic: of.topic, dead_letters: shown.collect(), skipped, cursor }
     };
     services.show(&session, &topic, view, build).await
 }
@@ -296,10 +294,6 @@ pub(super) async fn purge_dead_letters(
         cursor: done.cursor,
     };
     reply::measured_json(&session, response).await
-}
-
-fn mode(dry_run: bool) -> Mode {
-    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
 }
 
 impl ShownDeadLetter {

@@ -168,7 +168,9 @@ pub(super) async fn acknowledge_in_queue(
         services.context.receivers.acknowledge(&session, &group, &acknowledgements).await?;
     let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
     // A caller with one receipt need not look beyond the status.
-    if let Some(Err(error)) = outcomes.first().filter(|_| failed == outcomes.len()) {
+    if let Some(Err(error)) = outcomes.first()
+        && failed == outcomes.len()
+    {
         return Err(error.clone());
     }
     let bytes = outcomes.len() * RESULT_BYTES;

@@ -159,7 +159,9 @@ impl CreatedSchedules {
     /// Fails if all records have, so that a caller with one need not look beyond the status.
     pub(super) fn new(results: Vec<Result<Created, Arc<ApiError>>>) -> Result<Self, ApiError> {
         let failed = results.iter().filter(|result| result.is_err()).count();
-        if let Some(Err(error)) = results.first().filter(|_| failed == results.len()) {
+        if let Some(Err(error)) = results.first()
+            && failed == results.len()
+        {
             return Err(ApiError::clone(error));
         }
         let results = results.into_iter().map(|result| match result {
@@ -178,14 +180,13 @@ impl ShownSchedule {
     pub(super) fn new(Schedule { entry, record }: Schedule, presenter: &mut Presenter) -> Self {
         let (by_offset, fired_to) = match &entry.state {
             ScheduleState::Replaced(by) | ScheduleState::Cancelled(by) => (Some(by.get()), None),
-            ScheduleState::Fired(to, offset) => (
-                None,
-                Some(FiredCopy {
-                    topic: to.topic.to_string(),
-                    partition: to.partition.get(),
-                    offset: offset.get(),
-                }),
-            ),
+            ScheduleState::Fired(to, offset) => {
+                let topic = to.topic.to_string();
+                (
+                    None,
+                    Some(FiredCopy { topic, partition: to.partition.get(), offset: offset.get() }),
+                )
+            }
             _ => (None, None),
         };
         let empty = OwnedRecord {

@@ -135,9 +135,8 @@ pub(super) async fn get_schedule_by_id(
     Path((topic, id)): Path<(String, String)>,
     Query(view): Query<ViewQuery>,
 ) -> Result<Response, ApiError> {
-    let selector = Selector::Id(id);
     let stopping = &services.context.stopping;
-    let found = schedules::get(&session, &topic, &selector, stopping).await?;
+    let found = schedules::get(&session, &topic, &Selector::Id(id), stopping).await?;
     show(&services, &session, &topic, view, found).await
 }
 
@@ -150,9 +149,8 @@ pub(super) async fn cancel_schedule_by_id(
     Path((topic, id)): Path<(String, String)>,
     Query(view): Query<ViewQuery>,
 ) -> Result<Response, ApiError> {
-    let selector = Selector::Id(id);
     let stopping = &services.context.stopping;
-    let found = schedules::cancel(&session, &topic, &selector, stopping).await?;
+    let found = schedules::cancel(&session, &topic, &Selector::Id(id), stopping).await?;
     show(&services, &session, &topic, view, found).await
 }
 

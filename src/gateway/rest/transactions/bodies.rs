@@ -68,7 +68,7 @@ struct HalfMessageRecord {
 pub(super) struct HalfMessageStatus {
     id: String,
     #[schema(inline)]
-    state: HalfMessageState,
+    state: State,
     /// While it is open: the number of records that have been sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     records: Option<u64>,
@@ -78,14 +78,6 @@ pub(super) struct HalfMessageStatus {
     /// While it is open: when it times out, in milliseconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadline: Option<i64>,
-}
-
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum HalfMessageState {
-    Open,
-    Committed,
-    RolledBack,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -151,11 +143,7 @@ impl From<Status> for HalfMessageStatus {
     fn from(Status { id, state, progress }: Status) -> Self {
         Self {
             id,
-            state: match state {
-                State::Open => HalfMessageState::Open,
-                State::Committed => HalfMessageState::Committed,
-                State::RolledBack => HalfMessageState::RolledBack,
-            },
+            state,
             records: progress.map(|progress| progress.records),
             checks: progress.map(|progress| progress.checks),
             deadline: progress.map(|progress| progress.deadline.get()),

@@ -100,14 +100,10 @@ pub(super) async fn get_topic_metadata(
     let partitions = topics::describe(&session, &name)?.partitions;
     let configs = configs::describe(&session, &ConfigOwner::Topic(name.clone()))?;
     reply::large_json(&session, media_type, partitions.len() * PARTITION_BYTES, move || {
-        TopicMetadata {
-            name,
-            configs: configs
-                .into_iter()
-                .map(|config| (config.name.to_string(), config.value))
-                .collect(),
-            partitions: partitions.iter().map(PartitionMetadata::of).collect(),
-        }
+        let mut values = BTreeMap::new();
+        values.extend(configs.into_iter().map(|config| (config.name.to_string(), config.value)));
+        let partitions = partitions.iter().map(PartitionMetadata::of).collect();
+        TopicMetadata { name, configs: values, partitions }
     })
     .await
 }
@@ -139,7 +135,9 @@ pub(super) async fn get_partition_metadata(
     Path((topic, partition)): Path<(String, i32)>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    Ok(reply::json(response_type(&headers)?, &describe_partition(&session, &topic, partition)?))
+    let media_type = response_type(&headers)?;
+    let partition = topics::describe_partition(&session, &topic, partition)?;
+    Ok(reply::json(media_type, &PartitionMetadata::of(&partition)))
 }
 
 /// Get the first and the end offset of a partition
@@ -154,25 +152,12 @@ pub(super) async fn get_partition_offsets(
 ) -> Result<Response, ApiError> {
     let media_type = response_type(&headers)?;
     // This makes a hidden topic look like a missing one.
-    describe_partition(&session, &topic, partition)?;
+    topics::describe_partition(&session, &topic, partition)?;
     let partition = PartitionIndex::new(partition);
     let find = |query| find_offset(&session, &topic, partition, query, Isolation::ReadUncommitted);
     let beginning_offset = find(OffsetQuery::Earliest).await?.get();
     let end_offset = find(OffsetQuery::Latest).await?.get();
     Ok(reply::json(media_type, &PartitionOffsetRange { beginning_offset, end_offset }))
-}
-
-fn describe_partition(
-    session: &Session,
-    topic: &str,
-    partition: i32,
-) -> Result<PartitionMetadata, ApiError> {
-    let partitions = topics::describe(session, topic)?.partitions;
-    let found = partitions
-        .iter()
-        .find(|described| described.partition == partition)
-        .map(PartitionMetadata::of);
-    found.ok_or_else(|| ApiError::unknown_partition(topic, PartitionIndex::new(partition)))
 }
 
 impl PartitionMetadata {

@@ -2,7 +2,6 @@
 
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
-use highwater_broker::topics::Mode;
 use highwater_gateway_service::admin::{INVALID, topics};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Json;
@@ -38,10 +37,6 @@ pub struct PartitionPath {
 #[derive(Debug, Deserialize)]
 pub struct GroupPath {
     pub group: String,
-}
-
-pub fn mode(validate_only: Option<bool>) -> Mode {
-    if validate_only == Some(true) { Mode::ValidateOnly } else { Mode::Apply }
 }
 
 pub fn not_found(what: impl std::fmt::Display) -> Failure {

@@ -138,11 +138,11 @@ pub async fn select(
     let request = ListGroups { has_offsets: true, topic };
     let selected = session.fold_groups(request, SelectedGroups::default(), visit).await;
     let mut selected = selected.map_err(|error| ApiError::new(503, error))?;
-    let finish = move |_: &Session| {
+    let mut selected = blocking(session, move |_| {
         selected.reduce(&*best);
         selected
-    };
-    let mut selected = blocking(session, finish).await;
+    })
+    .await;
     if let Some(logs) = all_logs {
         mark_topics_without_offsets(session, &logs, &mut selected.groups).await;
     }
@@ -253,7 +253,7 @@ async fn describe_streams(session: &Session, id: &str) -> Result<DescribedGroup,
         Error::HiddenTopics => Denied(ResourceType::Topic).into(),
         Error::InvalidTopology(_) | Error::Coordinator(_) => ApiError::new(503, error),
     })?;
-    match ErrorCode::from_number(group.error_code).filter(|_| group.error_code != 0) {
+    match ErrorCode::from_number(group.error_code).filter(|code| code.is_error()) {
         None => Ok(blocking(session, |_| DescribedGroup::from(group)).await),
         Some(ErrorCode::GroupIdNotFound) => Err(unknown(id)),
         Some(code) => Err(ApiError::new(503, code.text())),

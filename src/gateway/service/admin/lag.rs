@@ -34,8 +34,8 @@ pub async fn of_group(
     group: &GroupDescription,
 ) -> Result<Vec<PartitionLag>, ApiError> {
     let committed = committed(session, &group.id).await?;
-    let mut owners: BTreeMap<_, _> =
-        committed.keys().map(|(topic, partition)| ((topic.as_str(), *partition), None)).collect();
+    let mut owners = BTreeMap::new();
+    owners.extend(committed.keys().map(|(topic, partition)| ((topic.as_str(), *partition), None)));
     for member in &group.members {
         let assigned = member.assignment.iter();
         owners.extend(
@@ -102,9 +102,13 @@ pub(super) async fn committed(
 ) -> Result<BTreeMap<(String, i32), i64>, ApiError> {
     let fetched = groups::send(session, id, admin_requests::fetch_offsets(id)).await?;
     let metadata = session.metadata();
-    let visible = fetched.iter().filter(|(topic, _)| topics::find(&metadata, topic).is_ok());
-    let offsets = visible.flat_map(|(topic, offsets)| {
-        offsets.iter().map(|(partition, offset)| ((topic.clone(), partition.get()), offset.get()))
-    });
-    Ok(offsets.collect())
+    let mut committed = BTreeMap::new();
+    for (topic, offsets) in
+        fetched.iter().filter(|(topic, _)| topics::find(&metadata, topic).is_ok())
+    {
+        for (partition, offset) in offsets {
+            committed.insert((topic.clone(), partition.get()), offset.get());
+        }
+    }
+    Ok(committed)
 }

@@ -17,6 +17,7 @@ pub mod users;
 
 use highwater_broker::off_thread;
 use highwater_broker::session::{Denied, Session, TopicRef};
+use highwater_broker::topics::Mode;
 use highwater_security::acl::ResourceType;
 
 use super::error::ApiError;
@@ -41,6 +42,10 @@ pub async fn blocking<T: Send + 'static>(
         .await
     };
     session.with_propagation(request).await
+}
+
+pub fn mode(dry_run: bool) -> Mode {
+    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
 }
 
 /// The error for an operation on `topic` that was denied.

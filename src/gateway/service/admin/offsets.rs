@@ -1,5 +1,6 @@
 //! The offsets and sizes of partitions, and the deletion of records.
 
+use std::fmt::Display;
 use std::iter::once;
 use std::time::Duration;
 
@@ -74,21 +75,19 @@ async fn list(
     let allowed: Vec<bool> = lookups.iter().map(Option::is_some).collect();
     let listed = session.list_offsets(lookups.into_iter().flatten().collect(), isolation);
     let mut listed = listed.finish().await.into_iter();
-    let result = |(&(topic, partition), is_allowed): (&(&str, i32), bool)| match is_allowed
-        .then(|| listed.next())
-        .flatten()
-    {
-        Some(Ok(found)) => Ok((found.offset != Offset::NONE).then(|| found.offset.get())),
-        Some(Err(FetchError::UnknownPartition)) | None => Err(unknown(session, topic, partition)),
-        Some(Err(FetchError::NotLeader)) => Err(ApiError::new(
-            503,
-            format_args!("{topic}-{partition} is offline: it has no leader"),
-        )),
-        Some(Err(error)) => {
-            Err(ApiError::new(503, format_args!("{topic}-{partition} is offline: {error}")))
-        }
-    };
-    partitions.iter().zip(allowed).map(result).collect()
+    let mut results = Vec::with_capacity(partitions.len());
+    for (&(topic, partition), is_allowed) in partitions.iter().zip(allowed) {
+        let listed = if is_allowed { listed.next() } else { None };
+        results.push(match listed {
+            Some(Ok(found)) => Ok((found.offset != Offset::NONE).then(|| found.offset.get())),
+            Some(Err(FetchError::UnknownPartition)) | None => {
+                Err(unknown(session, topic, partition))
+            }
+            Some(Err(FetchError::NotLeader)) => Err(offline(topic, partition, "it has no leader")),
+            Some(Err(error)) => Err(offline(topic, partition, error)),
+        });
+    }
+    results
 }
 
 /// Deletes the records of each partition below its offset, or all for -1. Returns the new log start
@@ -136,4 +135,8 @@ fn unknown(session: &Session, topic: &str, partition: i32) -> ApiError {
         Ok(_) => ApiError::unknown_partition(topic, PartitionIndex::new(partition)),
         Err(error) => error,
     }
+}
+
+fn offline(topic: &str, partition: i32, cause: impl Display) -> ApiError {
+    ApiError::new(503, format_args!("{topic}-{partition} is offline: {cause}"))
 }

@@ -61,7 +61,7 @@ impl Page {
 
     /// For a response that has a total only if the caller has set a limit.
     pub fn total_if_limited(&self, total: usize) -> Option<usize> {
-        self.limit.filter(|limit| *limit < usize::MAX).map(|_| total)
+        self.limit.is_some_and(|limit| limit < usize::MAX).then_some(total)
     }
 
     pub fn matcher(&self) -> Matcher {

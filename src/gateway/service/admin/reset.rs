@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::{Session, TopicRef};
 use highwater_broker::topics::Mode;
-use highwater_coordinator::groups::{Client, admin_requests};
+use highwater_coordinator::groups::admin_requests;
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::lag::LogRange;
@@ -15,8 +15,8 @@ use utoipa::ToSchema;
 
 use super::groups::{self, UNKNOWN_GROUP};
 use super::{INVALID, lag, offsets, topics};
-use crate::CLIENT_ID;
 use crate::error::ApiError;
+use crate::group_client;
 
 /// A topic whose offsets are reset.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
@@ -159,12 +159,8 @@ async fn plan_all(
             let time = Timestamp::new(millis);
             let checked = time.check_unit(session.clock().wall());
             checked.map_err(|error| ApiError::new(INVALID, error))?;
-            let query = OffsetQuery::At(time);
-            find_all(session, partitions, query)
-                .await?
-                .into_iter()
-                .map(Target::FirstSince)
-                .collect()
+            let found = find_all(session, partitions, OffsetQuery::At(time)).await?;
+            found.into_iter().map(Target::FirstSince).collect()
         }
     };
     let plan_one = |(index, &(topic, partition)): (usize, &(&str, i32))| {
@@ -187,8 +183,9 @@ fn previewed_targets<'a>(
     logs: impl Iterator<Item = ((&'a str, i32), Option<LogRange>)>,
     committed: &BTreeMap<(String, i32), i64>,
 ) -> Result<Vec<Target>, ApiError> {
-    let by_partition: BTreeMap<_, _> =
-        previewed.iter().map(|reset| ((reset.topic.clone(), reset.partition), reset)).collect();
+    let mut by_partition = BTreeMap::new();
+    by_partition
+        .extend(previewed.iter().map(|reset| ((reset.topic.clone(), reset.partition), reset)));
     if by_partition.len() < previewed.len() {
         return Err(ApiError::new(422, "partitions names a partition twice"));
     }
@@ -205,12 +202,8 @@ fn previewed_targets<'a>(
             targets.push(Target::Offset(reset.new_offset));
             continue;
         };
-        return Err(ApiError::new(
-            409,
-            format_args!(
-                "The preview is out of date, so nothing was reset: in {topic}-{partition}, {cause}."
-            ),
-        ));
+        let summary = "The preview is out of date, so nothing was reset";
+        return Err(ApiError::new(409, format!("{summary}: in {topic}-{partition}, {cause}.")));
     }
     Ok(targets)
 }
@@ -229,8 +222,7 @@ async fn commit(session: &Session, id: &str, planned: &[PlannedReset]) -> Result
         let offsets = topic.iter().map(|planned| (planned.current.partition, planned.offset));
         (topic[0].current.topic.clone(), offsets.collect())
     });
-    let host = format!("/{}", session.caller().address.ip());
-    let client = Client { id: CLIENT_ID.into(), host: host.into() };
+    let client = group_client(session);
     let request = admin_requests::commit_offsets(id, client, &topics.collect::<Vec<_>>());
     groups::send(session, id, request).await
 }

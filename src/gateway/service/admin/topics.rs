@@ -2,8 +2,8 @@
 
 use highwater_broker::session::{Denied, GrowthError, MetadataView, OverQuota, Session, TopicRef};
 use highwater_broker::topics::{
-    self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
-    DeleteTopicError, Mode, NewPartitions, TopicToDelete, is_internal,
+    CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics, DeleteTopicError,
+    Mode, NewPartitions, TopicSpec, TopicToDelete, is_internal,
 };
 use highwater_metadata::ChangeError::{Failed, OverLimit, ReadOnly};
 use highwater_metadata::{PartitionState, Topic};
@@ -40,17 +40,6 @@ pub struct PartitionDescription {
     pub leader: Option<i32>,
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
-}
-
-/// A topic to create. What is not given has the broker's default.
-#[derive(Clone, Debug, Default)]
-pub struct TopicSpec {
-    pub name: String,
-    pub partitions: Option<i32>,
-    pub replication_factor: Option<i16>,
-    /// The replicas of each partition, instead of the two numbers.
-    pub assignments: Vec<(i32, Vec<i32>)>,
-    pub configs: Vec<(String, Option<String>)>,
 }
 
 /// The names of all topics, sorted.
@@ -94,6 +83,16 @@ pub fn describe(session: &Session, name: &str) -> Result<TopicDescription, ApiEr
     Ok(TopicDescription { name, id, is_internal, partitions })
 }
 
+pub fn describe_partition(
+    session: &Session,
+    topic: &str,
+    index: i32,
+) -> Result<PartitionDescription, ApiError> {
+    let mut partitions = describe(session, topic)?.partitions.into_iter();
+    let found = partitions.find(|described| described.partition == index);
+    found.ok_or_else(|| ApiError::unknown_partition(topic, PartitionIndex::new(index)))
+}
+
 pub(super) fn find<'a>(metadata: &'a MetadataView, name: &str) -> Result<&'a Topic, ApiError> {
     metadata.topic_for_describe(TopicRef::Name(name)).ok_or_else(|| ApiError::unknown_topic(name))
 }
@@ -106,7 +105,7 @@ pub async fn create(
     let mut values = spec.configs.iter().filter_map(|(_, value)| value.as_ref());
     values.try_for_each(|value| check_length("a config value", value))?;
     let mut changes = blocking(session, move |session| {
-        session.create_topics(CreateTopics { topics: vec![spec.into()], mode }, OverQuota::Throttle)
+        session.create_topics(CreateTopics { topics: vec![spec], mode }, OverQuota::Throttle)
     })
     .await;
     let outcome = changes.outcomes.pop().ok_or(Denied(ResourceType::Topic))?;
@@ -164,26 +163,7 @@ impl TopicSummary {
             id: topic.id.to_string(),
             is_internal: is_internal(topic.name.as_str()),
             partitions: topic.partitions.len(),
-            replication_factor: topic
-                .partitions
-                .first()
-                .map_or(0, |partition| partition.replicas.len()),
-        }
-    }
-}
-
-impl From<TopicSpec> for topics::TopicSpec {
-    fn from(spec: TopicSpec) -> Self {
-        let assignment = |(partition, replicas): (i32, Vec<i32>)| Assignment {
-            partition: PartitionIndex::new(partition),
-            replicas: replicas.into_iter().map(BrokerId::new).collect(),
-        };
-        Self {
-            name: spec.name,
-            partitions: spec.partitions.unwrap_or(-1),
-            replication_factor: spec.replication_factor.unwrap_or(-1),
-            assignments: spec.assignments.into_iter().map(assignment).collect(),
-            configs: spec.configs,
+            replication_factor: topic.partitions.first().map_or(0, |first| first.replicas.len()),
         }
     }
 }

@@ -72,13 +72,8 @@ pub async fn set_password(
         for mechanism in mechanisms {
             let SaltedPassword { salt, salted, .. } =
                 SaltedPassword::new(mechanism, &password, iterations, &SystemRandom);
-            let user = ScramUser::new(
-                &name,
-                mechanism as i8,
-                salt.as_bytes(),
-                salted.expose(),
-                iterations,
-            );
+            let salt = salt.as_bytes();
+            let user = ScramUser::new(&name, mechanism as i8, salt, salted.expose(), iterations);
             apply(session, ScramChange::Upsert { name: &name, user })?;
         }
         Ok(())

@@ -14,9 +14,9 @@ use highwater_security::acl::Operation;
 use highwater_types::error_code::ErrorCode;
 
 use super::{Commit, ILLEGAL_STATE, Partition};
-use crate::CLIENT_ID;
 use crate::error::ApiError;
 use crate::read::{Position, check_epoch};
+use crate::{CLIENT_ID, topic_for};
 
 /// Creates member ids that name the broker and this run of its gateway. Consumers end with their
 /// process, so after a crash their members can be removed without waiting for a session timeout.
@@ -191,8 +191,7 @@ pub(super) fn readable<'a>(
     metadata: &'a MetadataView,
     Partition { topic, index }: &Partition,
 ) -> Result<KnownPartition<'a>, ApiError> {
-    let found = metadata.topic_for(Operation::Read, TopicRef::Name(topic))?;
-    let found = found.ok_or_else(|| ApiError::unknown_topic(topic))?;
+    let found = topic_for(metadata, Operation::Read, topic)?;
     found.partition(*index).ok_or_else(|| ApiError::unknown_partition(topic, *index))?;
     Ok(KnownPartition { topic: found.name.as_str(), topic_id: found.id, index: *index })
 }

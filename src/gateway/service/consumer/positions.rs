@@ -177,7 +177,7 @@ impl Positions {
 
     /// The acknowledged positions that have not been committed.
     pub(super) fn due(&self) -> Vec<(Commit, TopicId)> {
-        self.commits(|cursor| cursor.acknowledged.filter(|_| cursor.is_commit_due))
+        self.commits(|cursor| if cursor.is_commit_due { cursor.acknowledged } else { None })
     }
 
     /// Takes note that auto commit is done with an entry of [`Self::due`].
@@ -201,14 +201,9 @@ impl Positions {
 
     fn commits(&self, next: impl Fn(&Cursor) -> Option<NextOffset>) -> Vec<(Commit, TopicId)> {
         let commits = self.cursors.iter().filter_map(|(partition, cursor)| {
-            Some((
-                Commit {
-                    partition: partition.clone(),
-                    next: next(cursor)?,
-                    metadata: String::new(),
-                },
-                cursor.topic_id,
-            ))
+            let next = next(cursor)?;
+            let commit = Commit { partition: partition.clone(), next, metadata: String::new() };
+            Some((commit, cursor.topic_id))
         });
         commits.collect()
     }

@@ -19,6 +19,7 @@ use crate::error::ApiError;
 use crate::produce::TransactionalProducer;
 use crate::queue::describe::visible_groups;
 use crate::read::{self, Position, ReadOptions, find_offset, find_offsets};
+use crate::{partition_indexes, topic_for};
 
 /// After this time, a request ends with a cursor.
 const SCAN_TIME: Duration = Duration::from_secs(5);
@@ -45,9 +46,7 @@ impl<'a> SessionAccess<'a> {
     }
 
     fn partition_count(&self, operation: Operation, topic: &str) -> Result<usize, ApiError> {
-        let metadata = self.session.metadata();
-        let found = metadata.topic_for(operation, TopicRef::Name(topic))?;
-        Ok(found.ok_or_else(|| ApiError::unknown_topic(topic))?.partitions.len())
+        Ok(topic_for(&self.session.metadata(), operation, topic)?.partitions.len())
     }
 }
 
@@ -76,7 +75,7 @@ impl Access for SessionAccess<'_> {
         topic: &str,
     ) -> Result<BTreeMap<PartitionIndex, Range<Offset>>, ApiError> {
         let count = self.partition_count(Operation::Read, topic)?;
-        let all: Vec<_> = (0..).take(count).map(PartitionIndex::new).collect();
+        let all: Vec<_> = partition_indexes(count).collect();
         let isolation = Isolation::ReadCommitted;
         let starts =
             find_offsets(self.session, topic, &all, OffsetQuery::Earliest, isolation).await?;
@@ -88,13 +87,8 @@ impl Access for SessionAccess<'_> {
     async fn read(&mut self, at: &Location) -> Result<Option<Read>, ApiError> {
         let Location { topic, partition, offset } = at;
         let position = Position::new(topic.as_str().into(), *partition, *offset);
-        let options = ReadOptions {
-            records_max: READ_RECORDS_MAX,
-            bytes_max: READ_BYTES_MAX,
-            wait: Duration::ZERO,
-            isolation: Isolation::ReadCommitted,
-            filter: None,
-        };
+        let options =
+            ReadOptions::immediate(READ_RECORDS_MAX, READ_BYTES_MAX, Isolation::ReadCommitted);
         let mut read = read::read(self.session, &[position], options, self.stopping).await?;
         let found = match read.partitions.remove(0) {
             Ok(found) => found,

@@ -5,17 +5,18 @@ use std::collections::HashMap;
 use highwater_broker::Acks;
 use highwater_broker::redrive::{Chunk, Position, Refusal, TRANSACTION_TIMEOUT_MS};
 use highwater_broker::session::{Session, TransactionRequestError};
-use highwater_coordinator::groups::{Client, admin_requests};
-use highwater_coordinator::transactions::{InitProducer, TransactionError};
-use highwater_env::{self as env, Pool};
+use highwater_coordinator::groups::admin_requests;
+use highwater_coordinator::transactions::TransactionError;
+use highwater_env as env;
+use highwater_env::Pool;
 use highwater_log::OwnedRecord;
 use highwater_types::TransactionResult;
 
 use crate::admin::groups;
 use crate::error::ApiError;
 use crate::produce::{NewRecord, TransactionalProducer, produce};
-use crate::transactions::{INIT_VERSION, end_and_wait};
-use crate::{CLIENT_ID, reserve};
+use crate::transactions::{end_and_wait, init_request};
+use crate::{group_client, reserve};
 
 /// Each further attempt takes another open transaction of the id, which the previous one aborts.
 const INIT_ATTEMPTS_MAX: usize = 5;
@@ -24,15 +25,11 @@ pub(super) async fn init(session: &Session, id: &str) -> Result<TransactionalPro
     let found = session.find_transaction_coordinator().finish().await;
     found.map_err(|error| ApiError::new(503, error))?;
     for _ in 0..INIT_ATTEMPTS_MAX {
-        let timeout_ms = TRANSACTION_TIMEOUT_MS;
-        let init = InitProducer {
-            id: id.into(),
-            timeout_ms,
-            current: None,
-            version: INIT_VERSION,
-            two_phase: Default::default(),
-        };
-        let producer = match session.init_transactional_producer(init).finish().await {
+        let producer = match session
+            .init_transactional_producer(init_request(id, TRANSACTION_TIMEOUT_MS))
+            .finish()
+            .await
+        {
             Err(TransactionRequestError::Rejected(TransactionError::ConcurrentTransactions)) => {
                 continue;
             }
@@ -78,8 +75,7 @@ async fn write(
     Position { group_id, at }: Position,
     mut chunk: Chunk,
 ) -> Result<(), ApiError> {
-    let host = format!("/{}", session.caller().address.ip());
-    let client = Client { id: CLIENT_ID.into(), host: host.into() };
+    let client = group_client(session);
     let request = admin_requests::commit_in_transaction(
         &group_id,
         client,

@@ -58,10 +58,7 @@ impl JsonCondition {
                 && serde_json::from_slice::<IgnoredAny>(bytes).is_ok()
         };
         if self.is_lenient && self.steps.is_empty() && !is_tree() {
-            return self
-                .comparison
-                .as_ref()
-                .is_none_or(|comparison| comparison.accepts_plain(bytes));
+            return self.comparison.as_ref().is_none_or(|wanted| wanted.accepts_plain(bytes));
         }
         self.holds(bytes)
     }

@@ -117,7 +117,8 @@ impl Policy {
         let authority = hosts::authority_of(request);
         let is_own = |url: &HeaderValue| {
             // A proxy in front of a plaintext gateway may add TLS.
-            let plain = url.as_bytes().strip_prefix(b"http://").filter(|_| !connection.has_tls);
+            let plain =
+                if connection.has_tls { None } else { url.as_bytes().strip_prefix(b"http://") };
             let rest = plain.or(url.as_bytes().strip_prefix(b"https://"));
             let site = rest.and_then(|rest| rest.split(|byte| *byte == b'/').next());
             site.zip(authority).is_some_and(|(site, own)| site.eq_ignore_ascii_case(own))
@@ -132,9 +133,12 @@ impl Policy {
                 headers.get(header::REFERER).map_or(!is_poll_by_browser(request), is_own)
             }
         };
-        let refusal =
-            || format!("requests from other web sites are refused; see {ALLOWED_ORIGINS}");
-        is_allowed.then_some(()).ok_or_else(refusal)
+        if !is_allowed {
+            return Err(format!(
+                "requests from other web sites are refused; see {ALLOWED_ORIGINS}"
+            ));
+        }
+        Ok(())
     }
 
     fn allows_origin(&self, origin: &HeaderValue) -> bool {

@@ -1,7 +1,5 @@
 //! Finds the partition of a key, by the rules of [`highwater_broker::key_placement`].
 
-use std::time::Duration;
-
 use highwater_broker::OffsetQuery;
 use highwater_broker::key_placement::{KeyPlacement, KeySample};
 use highwater_broker::session::Session;
@@ -12,6 +10,7 @@ use highwater_types::PartitionIndex;
 
 use super::partition_count;
 use crate::error::ApiError;
+use crate::partition_indexes;
 use crate::read::{self, Position, ReadOptions, find_offsets};
 
 /// The limits of one read.
@@ -46,20 +45,14 @@ async fn sample(
     count: usize,
     stopping: &Shutdown,
 ) -> Result<KeyPlacement, ApiError> {
-    let all = Vec::from_iter((0..).take(count).map(PartitionIndex::new));
+    let all = Vec::from_iter(partition_indexes(count));
     let isolation = Isolation::ReadUncommitted;
     let starts = find_offsets(session, topic, &all, OffsetQuery::Earliest, isolation).await?;
     let mut sample = KeySample::new(count);
     for (partition, mut offset) in all.into_iter().zip(starts) {
         while sample.wants(partition) {
             let position = Position::new(topic.into(), partition, offset);
-            let options = ReadOptions {
-                records_max: READ_RECORDS_MAX,
-                bytes_max: READ_BYTES_MAX,
-                wait: Duration::ZERO,
-                isolation,
-                filter: None,
-            };
+            let options = ReadOptions::immediate(READ_RECORDS_MAX, READ_BYTES_MAX, isolation);
             let mut read = read::read(session, &[position], options, stopping).await?;
             let found = read.partitions.remove(0)?;
             if found.next_offset == offset {

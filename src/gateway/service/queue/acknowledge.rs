@@ -150,11 +150,7 @@ async fn repeat(
     }
     let acceptance = receipt.acknowledgement(AcknowledgeType::Accept);
     let response = session.repeat_acceptance(group, receipt.partition, acceptance).finish().await?;
-    match response
-        .partitions
-        .get(&receipt.partition)
-        .and_then(|partition| partition.acknowledge_error)
-    {
+    match response.partitions.get(&receipt.partition).and_then(|result| result.acknowledge_error) {
         Some(SharePartitionError::Acknowledge(AcknowledgeError::AlreadyAccepted(_))) => Ok(None),
         Some(error) => Err(error.into()),
         None => Err(lock_not_held()),

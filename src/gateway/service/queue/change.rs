@@ -1,6 +1,8 @@
 //! Resets and deletes share groups. Both need a group without members, so the gateway's idle
 //! receivers leave it first.
 
+use std::collections::BTreeMap;
+
 use highwater_broker::session::{Session, ShareOffsetError};
 use highwater_broker::topics::Mode;
 use highwater_config::Source;
@@ -33,11 +35,13 @@ pub async fn reset(
         }
         vacated => vacated?,
     }
-    let current = describe::partitions(session, group).await?.into_iter();
-    let current = current.filter_map(|partition| {
-        Some(((partition.topic, partition.partition), partition.start_offset?))
-    });
-    let planned = plan_resets(session, &scopes, &current.collect(), target).await?;
+    let mut current = BTreeMap::new();
+    for partition in describe::partitions(session, group).await? {
+        if let Some(offset) = partition.start_offset {
+            current.insert((partition.topic, partition.partition), offset);
+        }
+    }
+    let planned = plan_resets(session, &scopes, &current, target).await?;
     if mode == Mode::Apply {
         let offsets = planned
             .iter()

@@ -6,14 +6,13 @@
 use std::time::Duration;
 
 use highwater_broker::session::Session;
-use highwater_coordinator::groups::Client;
 use highwater_coordinator::share::requests;
 use highwater_types::TopicId;
 use highwater_types::error_code::ErrorCode;
 
 use super::TOO_MANY_RECEIVERS;
-use crate::CLIENT_ID;
 use crate::error::ApiError;
+use crate::group_client;
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -75,7 +74,7 @@ impl Membership {
             let is_joining = self.epoch == JOIN_EPOCH;
             let topics = is_joining.then_some(self.topics.as_slice());
             let command = requests::Heartbeat::new(
-                client(session),
+                group_client(session),
                 self.group.as_str(),
                 self.member.as_str(),
                 self.epoch,
@@ -111,12 +110,8 @@ impl Membership {
 
 /// If this fails, the group removes the member after its session timeout.
 pub(super) async fn leave(session: &Session, group: &str, member: &str) {
-    let command = requests::Heartbeat::new(client(session), group, member, LEAVE_EPOCH, None);
+    let command = requests::Heartbeat::new(group_client(session), group, member, LEAVE_EPOCH, None);
     if let Ok(reply) = session.share_group_request(command) {
         drop(reply.await);
     }
-}
-
-fn client(session: &Session) -> Client {
-    Client { id: CLIENT_ID.into(), host: format!("/{}", session.caller().address.ip()).into() }
 }

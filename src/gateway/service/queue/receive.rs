@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_broker::off_thread;
-use highwater_broker::session::{Session, TopicRef};
+use highwater_broker::session::Session;
 use highwater_broker::share::{
     ShareFetch, ShareFetchLimits, SharePartitionError, ShareRequestError, ShareResponse,
 };
@@ -19,7 +19,7 @@ use super::membership::Layout;
 use super::receiver::{NO_RECORDS, Partitions, PrepareError, Receiver, ReceiverKey};
 use super::{Receipt, Receivers, check_group_id};
 use crate::error::ApiError;
-use crate::{quotas, reserve};
+use crate::{quotas, reserve, topic_for};
 
 /// Larger values of [`Receive`] are lowered to these.
 pub(super) const RECORDS_MAX: usize = 1000;
@@ -172,8 +172,7 @@ fn authorize(session: &Session, key: &ReceiverKey) -> Result<Layout, ApiError> {
     session.authorize(Operation::Read, Resource::group(&key.group))?;
     let metadata = session.metadata();
     let find = |name: &String| {
-        let topic = metadata.topic_for(Operation::Read, TopicRef::Name(name))?;
-        let topic = topic.ok_or_else(|| ApiError::unknown_topic(name))?;
+        let topic = topic_for(&metadata, Operation::Read, name)?;
         Ok((topic.id, topic.partitions.len()))
     };
     key.topics.iter().map(find).collect()

@@ -15,12 +15,12 @@ use highwater_broker::share::{
 };
 use highwater_env::{BytePermit, Random, Shutdown, SystemRandom};
 use highwater_security::Principal;
-use highwater_types::{PartitionIndex, Uuid};
+use highwater_types::Uuid;
 use parking_lot::Mutex;
 
 use super::membership::{self, Layout, Membership};
 use crate::error::ApiError;
-use crate::open_session;
+use crate::{open_session, partition_indexes};
 
 /// The session epochs that open and close a share session.
 const INITIAL_EPOCH: i32 = 0;
@@ -221,7 +221,6 @@ impl Activity {
 
 fn partitions_of(layout: &Layout) -> impl Iterator<Item = TopicIdPartition> {
     layout.iter().flat_map(|&(topic_id, count)| {
-        let partitions = (0..).take(count).map(PartitionIndex::new);
-        partitions.map(move |partition| TopicIdPartition { topic_id, partition })
+        partition_indexes(count).map(move |partition| TopicIdPartition { topic_id, partition })
     })
 }

@@ -8,9 +8,9 @@ use highwater_broker::session::Session;
 use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_log::Isolation;
 
-use super::{OVER_QUOTA, POOL_SHARE, Position, ReadOptions, fetch};
+use super::{POOL_SHARE, Position, ReadOptions, await_quota, fetch};
 use crate::error::ApiError;
-use crate::{open_session, quotas, reserve};
+use crate::{open_session, reserve};
 
 /// The size of one read, unless its first batch is larger.
 const READ_BYTES: usize = 1 << 20;
@@ -24,21 +24,13 @@ pub(crate) async fn read_batches(
     stopping: &Shutdown,
 ) -> Result<(Vec<u8>, BytePermit), ApiError> {
     let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
-    let options = ReadOptions {
-        records_max: usize::MAX,
-        bytes_max: READ_BYTES.min(pool_bytes / POOL_SHARE),
-        wait,
-        isolation: Isolation::ReadUncommitted,
-        filter: None,
-    };
+    let bytes_max = READ_BYTES.min(pool_bytes / POOL_SHARE);
+    let options = ReadOptions::immediate(usize::MAX, bytes_max, Isolation::ReadUncommitted);
     let session = &open_session(session, session.caller().principal.clone());
     let fetched = loop {
         match fetch(session, slice::from_ref(position), &options, Duration::ZERO).await? {
             Some(mut fetched) => break fetched.remove(0)?,
-            None => {
-                let paused = session.clock().timeout(wait, quotas::pause(session, stopping)).await;
-                paused.map_err(|_| ApiError::new(OVER_QUOTA, "consumer_byte_rate is exceeded"))?;
-            }
+            None => await_quota(session, wait, stopping).await?,
         }
     };
     let memory = reserve(session, Pool::DecodedRequests, fetched.records.len).await?;

@@ -75,9 +75,8 @@ pub(super) async fn probe(
     at: Position,
     isolation: Isolation,
 ) -> Result<Option<Result<Fetched, FetchError>>, ApiError> {
-    let wait = Duration::ZERO;
-    let options = ReadOptions { records_max: 1, bytes_max: 1, wait, isolation, filter: None };
-    let mut fetched = fetch_stored(session, slice::from_ref(&at), &options, wait).await?;
+    let options = ReadOptions::immediate(1, 1, isolation);
+    let mut fetched = fetch_stored(session, slice::from_ref(&at), &options, Duration::ZERO).await?;
     let result = fetched.pop().unwrap_or(Err(FetchError::UnknownPartition));
     Ok(Some(result).filter(|result| !matches!(result, Err(FetchError::Corrupt))))
 }

@@ -37,10 +37,9 @@ impl From<Offset> for NextOffset {
 /// in distinct partitions.
 pub(crate) async fn add_epochs(session: &Session, positions: &mut [Position]) {
     let session = &open_unmetered_session(session, session.caller().principal.clone());
-    let wait = Duration::ZERO;
-    let isolation = Isolation::ReadUncommitted;
-    let options = ReadOptions { records_max: 1, bytes_max: 1, wait, isolation, filter: None };
-    let fetched = fetch_stored(session, positions, &options, wait).await.unwrap_or_default();
+    let options = ReadOptions::immediate(1, 1, Isolation::ReadUncommitted);
+    let fetched =
+        fetch_stored(session, positions, &options, Duration::ZERO).await.unwrap_or_default();
     for (position, fetched) in positions.iter_mut().zip(fetched) {
         if let Ok(Fetched { epochs: Some(epochs), .. }) = fetched
             && position.epoch == LeaderEpoch::NONE

@@ -127,6 +127,13 @@ impl Position {
     }
 }
 
+impl ReadOptions {
+    /// A read without a filter that does not wait.
+    pub fn immediate(records_max: usize, bytes_max: usize, isolation: Isolation) -> Self {
+        Self { records_max, bytes_max, wait: Duration::ZERO, isolation, filter: None }
+    }
+}
+
 impl PartitionRecords {
     pub(crate) fn next(&self) -> NextOffset {
         NextOffset::within(self.epochs.as_ref(), self.next_offset)
@@ -179,10 +186,10 @@ pub async fn read(
         let read = decode(session, &positions, fetched, &options).await?;
         let mut has_advanced = false;
         for (position, result) in positions.iter_mut().zip(&read.partitions) {
-            let is_uneventful = |read: &&PartitionRecords| {
-                read.records.is_empty() && read.next_offset >= position.offset
-            };
-            let Some(empty) = result.as_ref().ok().filter(is_uneventful) else { return Ok(read) };
+            let Ok(empty) = result else { return Ok(read) };
+            if !empty.records.is_empty() || empty.next_offset < position.offset {
+                return Ok(read);
+            }
             has_advanced |= position.offset != empty.next_offset;
             position.offset = empty.next_offset;
             if position.epoch != LeaderEpoch::NONE {
@@ -350,12 +357,8 @@ fn failure(
         }
         FetchError::OutOfRange => OFFSET_OUT_OF_RANGE,
         FetchError::NotLeader => {
-            return ApiError::new(
-                503,
-                format_args!(
-                    "partition {partition} of {topic} has no leader, or is a mirror that is behind"
-                ),
-            );
+            let cause = "has no leader, or is a mirror that is behind";
+            return ApiError::new(503, format_args!("partition {partition} of {topic} {cause}"));
         }
         FetchError::FencedLeaderEpoch
         | FetchError::UnknownLeaderEpoch

@@ -9,7 +9,7 @@ use highwater_log::Isolation;
 use highwater_types::Offset;
 
 use super::walk::{Visitor, Walked, readable_end, walk};
-use super::{Gaps, POOL_SHARE, Position, ReadOptions, await_quota, fetch};
+use super::{POOL_SHARE, Position, ReadOptions, await_quota, fetch};
 use crate::error::ApiError;
 use crate::{open_session, reserve};
 
@@ -49,13 +49,8 @@ impl Scanner {
     ) -> Result<(V, Walked), ApiError> {
         let Self { session, isolation, stopping, .. } = self;
         let pool = session.memory_pool(Pool::DecodedRequests);
-        let options = ReadOptions {
-            records_max: usize::MAX,
-            bytes_max: bytes_max.min(pool.limit_bytes() / POOL_SHARE),
-            wait: Duration::ZERO,
-            isolation: *isolation,
-            filter: None,
-        };
+        let bytes_max = bytes_max.min(pool.limit_bytes() / POOL_SHARE);
+        let options = ReadOptions::immediate(usize::MAX, bytes_max, *isolation);
         let fetched = loop {
             match fetch(session, slice::from_ref(&at), &options, Duration::ZERO).await? {
                 Some(mut fetched) => break fetched.remove(0),
@@ -64,24 +59,11 @@ impl Scanner {
         };
         let fetched = match fetched {
             Ok(fetched) => fetched,
-            Err(error) => {
-                return Ok((
-                    visitor,
-                    Walked {
-                        next_offset: at.offset,
-                        bytes: 0,
-                        error: Some(error),
-                        gaps: Gaps::default(),
-                    },
-                ));
-            }
+            Err(error) => return Ok((visitor, Walked::without_batches(at.offset, Some(error)))),
         };
         let bytes = fetched.records.len.min(pool.limit_bytes());
         if bytes == 0 {
-            return Ok((
-                visitor,
-                Walked { next_offset: end, bytes, error: None, gaps: Gaps::default() },
-            ));
+            return Ok((visitor, Walked::without_batches(end, None)));
         }
         let _memory = reserve(session, Pool::DecodedRequests, bytes).await?;
         let end = end.min(readable_end(&fetched, *isolation));

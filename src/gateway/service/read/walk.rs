@@ -34,6 +34,12 @@ pub(crate) struct Walked {
     pub(crate) gaps: Gaps,
 }
 
+impl Walked {
+    pub(super) fn without_batches(next_offset: Offset, error: Option<ApiError>) -> Self {
+        Self { next_offset, bytes: 0, error, gaps: Gaps::default() }
+    }
+}
+
 /// The offset after the last one that a reader may see.
 pub(super) fn readable_end(fetched: &Fetched, isolation: Isolation) -> Offset {
     match isolation {

@@ -8,9 +8,10 @@ use highwater_env::{BytePermit, Shutdown};
 use highwater_log::{DueOrder, ScheduleSelection, ScheduleWindow, Scheduled};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 
+use super::Schedule;
 use super::history::Reader;
-use super::{Schedule, indexes};
 use crate::error::ApiError;
+use crate::partition_indexes;
 
 /// A larger limit is lowered to this.
 const LIMIT_MAX: usize = 1000;
@@ -46,7 +47,7 @@ pub async fn list(
     let bytes_max = reader.memory.bytes() / 4;
     let mut window = ScheduleWindow { after, ..Default::default() };
     let mut entries = Vec::new();
-    for partition in indexes(reader.partitions) {
+    for partition in partition_indexes(reader.partitions) {
         entries.extend(reader.entries(partition, selection, &mut window).await?);
         let until = window.until;
         (entries, window.until) =

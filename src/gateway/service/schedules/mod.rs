@@ -8,11 +8,10 @@ mod history;
 mod list;
 mod single;
 
-use highwater_broker::session::{Session, TopicRef};
+use highwater_broker::session::Session;
 use highwater_log::{OwnedRecord, Scheduled};
 use highwater_metadata::Topic;
 use highwater_security::acl::Operation;
-use highwater_types::PartitionIndex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -21,6 +20,7 @@ pub use self::list::{ListOptions, Page, list};
 pub use self::single::{Found, Selector, cancel, get};
 use super::admin::blocking;
 use super::error::ApiError;
+use crate::{partition_indexes, topic_for};
 
 /// A record of a schedule topic.
 #[derive(Clone, Debug)]
@@ -58,7 +58,9 @@ pub async fn topics(session: &Session) -> Vec<ScheduleTopic> {
         let topics: Vec<_> = metadata.sorted_topics().into_iter().filter_map(describe).collect();
         let partitions: Vec<_> = topics
             .iter()
-            .flat_map(|topic| indexes(topic.partitions).map(|index| (topic.topic.as_str(), index)))
+            .flat_map(|topic| {
+                partition_indexes(topic.partitions).map(|index| (topic.topic.as_str(), index))
+            })
             .collect();
         let pending = session.pending_schedules(&partitions);
         (topics, pending)
@@ -81,15 +83,10 @@ fn open(
     operation: Operation,
 ) -> Result<(usize, Option<String>), ApiError> {
     let metadata = session.metadata();
-    let topic = metadata.topic_for(operation, TopicRef::Name(name))?;
-    let topic = topic.ok_or_else(|| ApiError::unknown_topic(name))?;
+    let topic = topic_for(&metadata, operation, name)?;
     let settings = session.schedule_settings(&metadata, topic).ok_or_else(|| {
         let cause = "it lacks highwater.delivery.mode=schedule";
         ApiError::new(409, format_args!("{name} is not a schedule topic: {cause}"))
     })?;
     Ok((topic.partitions.len(), settings.target.map(|target| target.to_string())))
-}
-
-fn indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
-    (0..).take(count).map(PartitionIndex::new)
 }

@@ -7,9 +7,10 @@ use highwater_log::{SCHEDULE_OFFSET, ScheduleSelection, ScheduleState, ScheduleW
 use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex};
 
+use super::Schedule;
 use super::history::Reader;
-use super::{Schedule, indexes};
 use crate::error::ApiError;
+use crate::partition_indexes;
 use crate::produce::{NewRecord, produce};
 
 const UNKNOWN_SCHEDULE: u32 = 40420;
@@ -97,7 +98,7 @@ async fn with_id(
     selection: ScheduleSelection,
 ) -> Result<Vec<Scheduled>, ApiError> {
     let mut found = Vec::new();
-    for partition in indexes(reader.partitions) {
+    for partition in partition_indexes(reader.partitions) {
         if selection == ScheduleSelection::Pending
             && let Some(indexed) = reader.pending_in_index(partition, id).await?
         {

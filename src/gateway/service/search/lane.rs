@@ -176,7 +176,7 @@ impl Lane {
             Order::OldestFirst => collector.last_timestamp,
             Order::NewestFirst => {
                 records.reverse();
-                collector.first_timestamp.filter(|_| collector.dropped.is_none())
+                if collector.dropped.is_none() { collector.first_timestamp } else { None }
             }
         };
         let ranked = records.into_iter().map(|record| {

@@ -18,6 +18,8 @@ use highwater_broker::{OffsetQuery, poll_off_thread};
 use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_log::{Isolation, OwnedRecord};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use self::lane::{Lane, Scan};
 use self::page::Page;
@@ -59,9 +61,11 @@ pub struct Search {
     pub scanned_bytes_max: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
 pub enum Order {
+    #[serde(rename = "oldest")]
     OldestFirst,
+    #[serde(rename = "newest")]
     NewestFirst,
 }
 
@@ -74,18 +78,18 @@ pub struct Found {
     pub skipped: Vec<Skipped>,
     /// The start and the end of what remains of each partition; empty after the last page.
     pub cursor: Cursor<2>,
-    pub stop: Stop,
+    pub stop: StoppedBy,
     pub scanned: Effort,
 }
 
-/// Why a page ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StoppedBy {
     End,
-    Records,
-    PageSize,
+    Limit,
+    ResponseSize,
     Timeout,
-    ScannedBytes,
+    MaxScanBytes,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -138,7 +142,11 @@ async fn find_page(
     Ok(page.finish(search.selection.topic_id, stop, scan.effort))
 }
 
-async fn fill(session: &Session, page: &mut Page, scan: &mut Scan<'_>) -> Result<Stop, ApiError> {
+async fn fill(
+    session: &Session,
+    page: &mut Page,
+    scan: &mut Scan<'_>,
+) -> Result<StoppedBy, ApiError> {
     let Search { selection, isolation, scanned_bytes_max, .. } = scan.search;
     let mut has_progress = false;
     loop {
@@ -149,9 +157,9 @@ async fn fill(session: &Session, page: &mut Page, scan: &mut Scan<'_>) -> Result
         let index = match page.next_lane() {
             Err(stop) => return Ok(stop),
             Ok(index) if !has_progress => index,
-            Ok(_) if scan.scanner.is_out_of_time() => return Ok(Stop::Timeout),
-            Ok(_) if scan.effort.bytes >= *scanned_bytes_max => return Ok(Stop::ScannedBytes),
-            Ok(_) if page.skipped.len() >= SKIPPED_MAX => return Ok(Stop::PageSize),
+            Ok(_) if scan.scanner.is_out_of_time() => return Ok(StoppedBy::Timeout),
+            Ok(_) if scan.effort.bytes >= *scanned_bytes_max => return Ok(StoppedBy::MaxScanBytes),
+            Ok(_) if page.skipped.len() >= SKIPPED_MAX => return Ok(StoppedBy::ResponseSize),
             Ok(index) => index,
         };
         let lane = &mut page.lanes[index];
@@ -162,7 +170,7 @@ async fn fill(session: &Session, page: &mut Page, scan: &mut Scan<'_>) -> Result
             }
             Ok(None) => {}
             Err(error) if error.error_code == OVER_QUOTA && has_progress => {
-                return Ok(Stop::Timeout);
+                return Ok(StoppedBy::Timeout);
             }
             Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => {
                 let find = |position| {

@@ -9,7 +9,7 @@ use highwater_log::OwnedRecord;
 use highwater_types::{LeaderEpoch, TopicId};
 
 use super::lane::{Lane, Rank, Stretch};
-use super::{Effort, Found, Stop};
+use super::{Effort, Found, StoppedBy};
 use crate::cursor::Cursor;
 use crate::read::Skipped;
 
@@ -51,7 +51,7 @@ impl Page {
     }
 
     /// The index of the lane that is furthest behind, unless no lane can change the page.
-    pub(super) fn next_lane(&mut self) -> Result<usize, Stop> {
+    pub(super) fn next_lane(&mut self) -> Result<usize, StoppedBy> {
         while let Some(mut first) = self.queue.peek_mut() {
             let Reverse((rank, index)) = *first;
             let lane = &self.lanes[index];
@@ -67,11 +67,11 @@ impl Page {
             }
         }
         if self.lanes.iter().all(|lane| lane.remaining.is_empty()) {
-            Err(Stop::End)
+            Err(StoppedBy::End)
         } else if self.records.len() == self.records_max {
-            Err(Stop::Records)
+            Err(StoppedBy::Limit)
         } else {
-            Err(Stop::PageSize)
+            Err(StoppedBy::ResponseSize)
         }
     }
 
@@ -94,7 +94,7 @@ impl Page {
         self.memory.resize(self.bytes);
     }
 
-    pub(super) fn finish(self, topic_id: TopicId, stop: Stop, scanned: Effort) -> Found {
+    pub(super) fn finish(self, topic_id: TopicId, stop: StoppedBy, scanned: Effort) -> Found {
         let Self { lanes, skipped, records, memory, .. } = self;
         let open = lanes.iter().filter(|lane| !lane.remaining.is_empty());
         let offsets = open.map(|lane| {

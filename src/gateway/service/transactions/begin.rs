@@ -30,7 +30,7 @@ const CHECKS_DEFAULT: u32 = 15;
 const CHECKS_MAX: u32 = 1000;
 
 /// The version of InitProducerId that goes with transaction version 2.
-pub(crate) const INIT_VERSION: i16 = 5;
+const INIT_VERSION: i16 = 5;
 
 /// Each further attempt takes another move or failure of the coordinator.
 const INIT_ATTEMPTS_MAX: usize = 5;
@@ -206,14 +206,7 @@ async fn init_new_producer(
     timeout_ms: i32,
 ) -> Result<ProducerIdAndEpoch, ApiError> {
     for _ in 0..INIT_ATTEMPTS_MAX {
-        let init = InitProducer {
-            id: id.into(),
-            timeout_ms,
-            current: None,
-            version: INIT_VERSION,
-            two_phase: Default::default(),
-        };
-        match session.init_transactional_producer(init).finish().await {
+        match session.init_transactional_producer(init_request(id, timeout_ms)).finish().await {
             Err(TransactionRequestError::Unavailable(CoordinatorError::Call(
                 CallError::GivenUp,
             ))) => {}
@@ -225,6 +218,11 @@ async fn init_new_producer(
         }
     }
     Err(ApiError::new(503, CallError::GivenUp))
+}
+
+pub(crate) fn init_request(id: &str, timeout_ms: i32) -> InitProducer {
+    let two_phase = Default::default();
+    InitProducer { id: id.into(), timeout_ms, current: None, version: INIT_VERSION, two_phase }
 }
 
 fn id_in_use(id: &str) -> ApiError {

@@ -127,9 +127,12 @@ fn parse(text: &str) -> Option<(Uri, Target)> {
         _ => return None,
     };
     let authority = url.authority()?.as_str();
+    if authority.contains('@') {
+        return None;
+    }
     let host = url.host()?;
     // `Uri` takes a port that is out of range for none.
-    let port = match authority.strip_prefix(host).filter(|_| !authority.contains('@'))? {
+    let port = match authority.strip_prefix(host)? {
         "" => default_port,
         _ => url.port_u16()?,
     };

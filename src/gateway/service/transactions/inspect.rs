@@ -6,13 +6,13 @@ use std::sync::Arc;
 use highwater_broker::GATEWAY_TRANSACTIONS;
 use highwater_broker::session::Session;
 use highwater_coordinator::forwarding::listings::{ListTransactions, ListedTransaction};
-use highwater_coordinator::transactions::{InitProducer, TransactionDescription, TransactionState};
+use highwater_coordinator::transactions::{TransactionDescription, TransactionState};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{TopicPartition, TransactionResult};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::begin::INIT_VERSION;
+use super::begin::init_request;
 use super::outcome::{describe, end_and_wait};
 use super::{State, Transactions, not_found};
 use crate::compute;
@@ -179,14 +179,8 @@ async fn abort_as_operator(
     }
     // A successor has kept it for a two-phase commit, so only a new producer can abort it. Its
     // timeout is never used, and this one is valid under any limit.
-    let init = InitProducer {
-        id: id.into(),
-        timeout_ms: 1,
-        current: None,
-        version: INIT_VERSION,
-        two_phase: Default::default(),
-    };
-    session.init_transactional_producer(init).finish().await?;
+
+    session.init_transactional_producer(init_request(id, 1)).finish().await?;
     Ok(())
 }
 

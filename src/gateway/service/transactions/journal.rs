@@ -129,7 +129,9 @@ impl Stored {
     /// next check-back is due. The downtime is not its producer's fault.
     pub(super) fn allow_one_check(&mut self, now: Timestamp, time: Duration) {
         let deadline = now.get() + time.as_millis() as i64;
-        if let Some(check) = self.check.as_mut().filter(|_| self.deadline < deadline) {
+        if let Some(check) = &mut self.check
+            && self.deadline < deadline
+        {
             check.due = check.due.min(now.get());
             self.deadline = deadline;
         }
@@ -196,13 +198,7 @@ pub(super) async fn load(
     let find = |query| find_offset(session, TOPIC, PARTITION, query, isolation);
     let mut offset = find(OffsetQuery::Earliest).await?;
     let end = find(OffsetQuery::Latest).await?;
-    let options = ReadOptions {
-        records_max: 1000,
-        bytes_max: 256 * 1024,
-        wait: Duration::ZERO,
-        isolation,
-        filter: None,
-    };
+    let options = ReadOptions::immediate(1000, 256 * 1024, isolation);
     while offset < end {
         let at = [Position::new(TOPIC.into(), PARTITION, offset)];
         let mut read = read(session, &at, options.clone(), stopping).await?;

@@ -24,9 +24,11 @@ use highwater_env::{BytePermit, Shutdown};
 use highwater_security::Principal;
 use highwater_types::{Timestamp, TransactionResult};
 use parking_lot::Mutex;
+use serde::Serialize;
 use tokio::sync::{Notify, OnceCell, OwnedMutexGuard};
+use utoipa::ToSchema;
 
-pub(crate) use self::begin::INIT_VERSION;
+pub(crate) use self::begin::init_request;
 pub use self::begin::{Begin, CheckBack};
 use self::check_back::AllowList;
 pub use self::inspect::{ChosenTransaction, Described, ListQuery};
@@ -67,7 +69,8 @@ pub struct Status {
     pub progress: Option<Progress>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum State {
     Open,
     Committed,

@@ -122,9 +122,8 @@ impl Transactions {
             expected.entry((partition.topic.to_string(), partition.partition)).or_insert(0);
         }
         for ((topic, partition), sequence) in expected {
-            if next_sequence(&self.internal, &topic, partition, stored.producer()).await?
-                != sequence
-            {
+            let found = next_sequence(&self.internal, &topic, partition, stored.producer()).await?;
+            if found != sequence {
                 return Ok(false);
             }
         }

@@ -130,11 +130,7 @@ fn check_topic(
         let is_created = session.would_auto_create(&metadata, [topic].into_iter());
         return if is_created { Ok(()) } else { Err(ApiError::unknown_topic(topic)) };
     };
-    let count = found.partitions.len();
-    match partitions
-        .iter()
-        .find(|partition| !usize::try_from(partition.get()).is_ok_and(|index| index < count))
-    {
+    match partitions.iter().find(|partition| found.partition(**partition).is_none()) {
         Some(missing) => Err(ApiError::unknown_partition(topic, *missing)),
         None => Ok(()),
     }

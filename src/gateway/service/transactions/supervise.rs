@@ -39,11 +39,8 @@ impl Transactions {
                 let mut memory = self.internal.memory_pool(Pool::Coordinators).empty_permit();
                 memory.resize(stored.memory_bytes());
                 let owner = stored.owner().principal;
-                let entry = Entry::new(
-                    id.clone(),
-                    owner,
-                    Some(Open { stored, integrity: Integrity::Unverified, memory }),
-                );
+                let open = Open { stored, integrity: Integrity::Unverified, memory };
+                let entry = Entry::new(id.clone(), owner, Some(open));
                 self.entries.lock().insert(id, Arc::clone(&entry));
                 self.supervise(entry);
             }
@@ -88,8 +85,8 @@ impl Transactions {
         let stored = locked.open().stored.clone();
         // The producer may respond to a check-back by calling commit.
         drop(locked);
-        let due = stored.check.as_ref().map_or(i64::MAX, |check| check.due);
-        let Some(check) = stored.check.as_ref().filter(|_| due <= now) else {
+        let Some(check) = stored.check.as_ref().filter(|check| check.due <= now) else {
+            let due = stored.check.as_ref().map_or(i64::MAX, |check| check.due);
             let wait_ms = due.min(stored.deadline).saturating_sub(now);
             return Ok(Duration::from_millis(wait_ms.try_into().unwrap_or(0)));
         };
@@ -120,8 +117,10 @@ impl Transactions {
     ) -> Result<(), ApiError> {
         let stored = &mut locked.open().stored;
         // After a further send, the decision is not about the same records.
-        let is_unchanged = stored == asked;
-        let Some(check) = stored.check.as_mut().filter(|_| is_unchanged) else { return Ok(()) };
+        if stored != asked {
+            return Ok(());
+        }
+        let Some(check) = &mut stored.check else { return Ok(()) };
         check.count = check.count.saturating_add(1);
         check.due = self.now().get() + i64::from(check.interval_ms);
         let is_last = check.count >= check.count_max;

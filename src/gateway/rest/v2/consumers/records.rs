@@ -71,12 +71,7 @@ pub(super) async fn poll_consumer(
             Codec::Schema(proxy.registry.decoder(&instance.session).await?)
         }
     };
-    let limit = |given: Option<i64>| {
-        given
-            .and_then(|value| usize::try_from(value).ok())
-            .filter(|value| *value > 0)
-            .unwrap_or(usize::MAX)
-    };
+
     let timeout = query.timeout.and_then(|millis| u64::try_from(millis).ok());
     let options = PollOptions {
         records_max: limit(query.max_records),
@@ -121,4 +116,10 @@ fn deliver(
     let frames = futures_util::stream::iter(once(text).chain(confirming).map(Ok::<_, Infallible>));
     let content_type = [(header::CONTENT_TYPE, media_type)];
     (status, content_type, length, Body::from_stream(frames)).into_response()
+}
+
+/// A limit that is not positive is none.
+fn limit(given: Option<i64>) -> usize {
+    let given = given.and_then(|value| usize::try_from(value).ok());
+    given.filter(|value| *value > 0).unwrap_or(usize::MAX)
 }

@@ -58,8 +58,9 @@ pub(super) async fn respond(
     schema_ids: SchemaIds,
 ) -> Result<Response, ApiError> {
     let errors = || results.iter().filter_map(|result| result.as_ref().err());
-    let denied = errors().find(|error| error.error_code == NOT_AUTHORIZED);
-    if let Some(denied) = denied.filter(|_| errors().count() == results.len()) {
+    if let Some(denied) = errors().find(|error| error.error_code == NOT_AUTHORIZED)
+        && errors().count() == results.len()
+    {
         return Err(ApiError::clone(denied));
     }
     let bytes = results.len() * OFFSET_BYTES + errors().count() * SHORT_MESSAGE_BYTES;

@@ -44,8 +44,9 @@ impl Target<'_> {
         if value_schema.is_none() && records.entries.iter().any(|entry| entry.value.is_some()) {
             return Err(missing(VALUE_SCHEMA_MISSING, "value"));
         }
-        let routes = records.entries.iter().map(|entry| Route::of_owned(&entry.headers));
-        let routes = &Vec::from_iter(BTreeSet::from_iter(routes));
+        let mut routes = BTreeSet::new();
+        routes.extend(records.entries.iter().map(|entry| Route::of_owned(&entry.headers)));
+        let routes = &Vec::from_iter(routes);
         let of = |part| RecordsFor { topic: self.topic, part, routes };
         let key = self.encoder(format, of(RecordPart::Key), key_schema).await?;
         let value = self.encoder(format, of(RecordPart::Value), value_schema).await?;

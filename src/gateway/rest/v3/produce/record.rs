@@ -127,10 +127,8 @@ impl ResolvedRecord {
         let [key_encoding, value_encoding] = self.encodings;
         let (key, key_description) = encode("key", key.zip(key_encoding))?;
         let (value, value_description) = encode("value", value.zip(value_encoding))?;
-        let headers = headers
-            .into_iter()
-            .flatten()
-            .map(|header| (header.name, header.value.map(|value| value.0)));
+        let headers = headers.into_iter().flatten();
+        let headers = headers.map(|header| (header.name, header.value.map(|value| value.0)));
         let record = NewRecord {
             partition: partition_id.map(PartitionIndex::new),
             timestamp: timestamp.as_deref().map(parse_timestamp).transpose()?,

@@ -186,19 +186,20 @@ impl Member {
             return Err(mutually_exclusive());
         }
         let metadata = self.session.metadata();
-        let partitions = partitions.into_iter().map(|partition| {
-            readable(&metadata, &partition).map(|known| (partition, known.topic_id))
-        });
-        let partitions: BTreeMap<_, _> = partitions.collect::<Result<_, _>>()?;
+        let mut topic_ids = BTreeMap::new();
+        for partition in partitions {
+            let topic_id = readable(&metadata, &partition)?.topic_id;
+            topic_ids.insert(partition, topic_id);
+        }
         self.reserve(
-            partitions.keys().map(|partition| PARTITION_BYTES + partition.topic.len()).sum(),
+            topic_ids.keys().map(|partition| PARTITION_BYTES + partition.topic.len()).sum(),
         )?;
         // They would keep this consumer from committing.
         self.shared.group(&self.session).remove_members_of_previous_runs(self.ids).await;
         self.shared.positions.lock().acknowledge();
         self.auto_commit().await;
         self.shared.positions.lock().mode = Mode::Manual;
-        self.set_assignment(partitions).await;
+        self.set_assignment(topic_ids).await;
         self.shared.positions.lock().release_revoked();
         Ok(())
     }
@@ -267,11 +268,8 @@ impl Member {
     /// A position in a deleted topic must not be committed for a new topic with the same name.
     fn of_existing_topics(&self, commits: Vec<(Commit, TopicId)>) -> Vec<Commit> {
         let metadata = self.session.metadata();
-        commits
-            .into_iter()
-            .filter(|(_, id)| metadata.has_topic_id(*id))
-            .map(|commit| commit.0)
-            .collect()
+        let existing = commits.into_iter().filter(|(_, id)| metadata.has_topic_id(*id));
+        existing.map(|(commit, _)| commit).collect()
     }
 
     fn mode(&self) -> Mode {
