@@ -35,7 +35,6 @@ const FORWARDED_BACKLOG: usize = 128;
 /// The longest time by which background tasks delay the stop of the coordinators.
 const END_TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A running gateway.
 #[derive(Debug)]
 pub struct GatewayPort {
     address: SocketAddr,

@@ -65,7 +65,6 @@ pub struct Decoder {
     session: Session,
 }
 
-/// A parsed schema with its id.
 #[derive(Debug)]
 pub struct KnownSchema {
     id: i32,

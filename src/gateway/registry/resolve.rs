@@ -13,7 +13,6 @@ use super::queries::View;
 use super::store::model::{Definition, SchemaVersion};
 use super::store::names::{self, DEFAULT_CONTEXT};
 
-/// A request for an id.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdLookup<'a> {
     pub(super) id: SchemaId,

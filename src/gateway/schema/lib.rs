@@ -1,9 +1,8 @@
 //! Avro, Protobuf and JSON Schema as a schema registry needs them: parsing, canonical and
 //! normalized text, compatibility, and conversion between JSON and record payloads.
 //!
-//! The module does no I/O and imports nothing else of the crate. Schemas and records are untrusted:
-//! `limits` bounds the stack, time and memory of every operation. docs/gateway/schema-formats.md
-//! has the rules.
+//! The crate does no I/O. Schemas and records are untrusted: `limits` bounds the stack, time and
+//! memory of every operation. docs/gateway/schema-formats.md has the rules.
 
 #![deny(unsafe_code)]
 
@@ -35,8 +34,7 @@ pub(crate) use compatibility::Incompatibility;
 pub use compatibility::Strictness;
 pub use decimal::Decimal;
 pub use document::comparable_json;
-pub use error::InvalidRecord;
-pub use error::InvalidSchema;
+pub use error::{InvalidRecord, InvalidSchema};
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
 pub use logical::parse_instant;
 pub use notation::{LABEL_MARK, Labels, Notation, Style};

@@ -79,7 +79,6 @@ impl Deref for ParsedSchema {
 }
 
 impl ParsedSchema {
-    /// What it takes in the cache.
     pub(super) fn cached_bytes(&self) -> usize {
         ENTRY_BYTES + self.bytes
     }

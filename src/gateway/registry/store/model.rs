@@ -56,7 +56,6 @@ pub(crate) struct SchemaReference {
     pub(crate) version: i32,
 }
 
-/// One version of a subject.
 #[derive(Clone, Debug)]
 pub(crate) struct SchemaVersion {
     pub(crate) subject: Arc<str>,

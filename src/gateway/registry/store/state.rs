@@ -301,7 +301,6 @@ impl State {
         self.change_ids(context, |ids| ids.pin(id, text));
     }
 
-    /// Removes the versions with this id.
     pub(super) fn remove_id(&mut self, context: &str, id: i32) {
         for old in Vec::from_iter(self.versions_with_id(context, id).cloned()) {
             self.remove(&old.subject, old.version);

@@ -161,7 +161,6 @@ impl Resource {
     }
 }
 
-/// Responds with one resource.
 pub fn one(data: &impl Serialize) -> Response {
     reply::json(reply::JSON, data)
 }

@@ -34,7 +34,7 @@ impl Union<'_> {
 
     /// Null needs no label, so `{"null": null}` is a map or a record.
     fn labelled_readably<'j>(self, json: &'j Json<'j>) -> Option<Selected<'j>> {
-        self.labelled(json).filter(|_| json.get("null").is_none())
+        if json.get("null").is_some() { None } else { self.labelled(json) }
     }
 
     /// Selects in the readable notation. Only the outer level of `json` counts.
@@ -101,7 +101,8 @@ impl Union<'_> {
     fn only_branch(self) -> Option<usize> {
         let labels = self.branches.entries.iter().map(|(label, _)| label).enumerate();
         let mut others = labels.filter(|(_, label)| *label != "null").map(|(index, _)| index);
-        others.next().filter(|_| others.next().is_none())
+        let first = others.next()?;
+        others.next().is_none().then_some(first)
     }
 
     fn fits(self, id: TypeId, json: &Json<'_>, work: &mut TreeSize) -> Result<bool, InvalidRecord> {

@@ -101,10 +101,9 @@ impl<'a> Parser<'a> {
                 self.undefined.insert(self.types.len());
                 self.named.insert(name.full.clone(), (self.types.len(), json));
                 self.types.push(Type::Record(name.clone(), Table::new()));
-                let fields = json
-                    .get("fields")
-                    .and_then(Json::as_array)
-                    .filter(|_| !matches!(kind, "enum" | "fixed"));
+                let has_fields = matches!(kind, "record" | "error");
+                let fields =
+                    if has_fields { json.get("fields").and_then(Json::as_array) } else { None };
                 let mut types = fields.into_iter().flatten().filter_map(|field| field.get("type"));
                 types.try_for_each(|inner| self.declare(inner, split(&name.full).0))
             }
@@ -238,18 +237,13 @@ impl<'a> Parser<'a> {
         }
         let name = text(json, "name")?;
         let type_id = self.schema(attribute(json, "type")?, namespace)?;
-        self.defaults.extend(json.get("default").map(|value| FieldDefault {
-            name,
-            type_id,
-            value,
-        }));
+        let default = json.get("default");
+        self.defaults.extend(default.map(|value| FieldDefault { name, type_id, value }));
         Ok(Field {
             type_id,
             aliases: aliases(json)?.into_iter().map(str::to_owned).collect(),
-            has_default: json.get("default").is_some(),
-            simple_default: json
-                .get("default")
-                .and_then(|default| simple_default(&self.types, type_id, default)),
+            has_default: default.is_some(),
+            simple_default: default.and_then(|value| simple_default(&self.types, type_id, value)),
         })
     }
 }

@@ -29,7 +29,6 @@ const LOWER_BOUNDS: [Bound; 6] = [
     ("minProperties", "MIN_PROPERTIES_ADDED", "MIN_PROPERTIES_INCREASED"),
 ];
 
-/// Compares the keywords of one type.
 pub(super) fn compare<P>(of: Type, reader: &Node, writer: &Node, out: &mut Conditions<P>) {
     let applies = |(keyword, _): &(&String, _)| Type::of_keyword(keyword) == Some(of.family());
     for (keyword, read) in reader.assertions.iter().filter(applies) {

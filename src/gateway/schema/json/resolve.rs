@@ -102,8 +102,8 @@ impl<'a> Resolver<'a> {
         let is_document =
             || self.targets.get(&*scope.base).is_some_and(|of| std::ptr::eq(*of, schema));
         let is_ignored = !scope.is_modern() && text("$ref").is_some() && !is_document();
-        let id = text(if scope.draft == Draft::V4 { "id" } else { "$id" });
-        let id = id.filter(|_| !is_ignored).unwrap_or_default();
+        let id_keyword = if scope.draft == Draft::V4 { "id" } else { "$id" };
+        let id = if is_ignored { "" } else { text(id_keyword).unwrap_or_default() };
         let (uri, fragment) = id.split_once('#').unwrap_or((id, ""));
         if !uri.is_empty() {
             scope.base = join(&scope.base, uri).into();

@@ -166,10 +166,11 @@ impl<'a> Translation<'a> {
                 let (name, rest) = named.split_once('>')?;
                 (1 + self.names.iter().position(|of| *of == name)?, rest)
             }
+            None if self.rest.starts_with('0') => return None,
             None => {
                 let len = self.rest.bytes().take_while(u8::is_ascii_digit).count();
                 let (digits, rest) = self.rest.split_at(len);
-                (digits.parse().ok().filter(|_| !digits.starts_with('0'))?, rest)
+                (digits.parse().ok()?, rest)
             }
         };
         // Within its own group or a look-behind, its length would not be known.

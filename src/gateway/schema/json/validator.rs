@@ -121,7 +121,7 @@ impl<'a> Validator<'a> {
                 }
             }
         }
-        closest.filter(|_| matched.is_none()).map_or(Ok(()), Err)
+        if matched.is_some() { Ok(()) } else { closest.map_or(Ok(()), Err) }
     }
 
     fn array(&mut self, node: &'a Node, items: &'a [Json<'a>], own: &mut Evaluated) -> Outcome<'a> {

@@ -114,9 +114,8 @@ impl Temporal {
             Self::Date | Self::Time(_) => pieces.time().is_none(),
         };
         let civil = match self {
-            Self::Time(_) => {
-                text.parse::<Time>().ok().filter(|_| is_time).map(|time| time.on(1970, 1, 1))
-            }
+            Self::Time(_) if is_time => text.parse::<Time>().ok().map(|time| time.on(1970, 1, 1)),
+            Self::Time(_) => None,
             _ => Pieces::parse(text).ok().filter(has_its_parts).and_then(|pieces| in_utc(&pieces)),
         };
         civil.ok_or_else(|| InvalidRecord::expected(self.description(), json))

@@ -225,7 +225,7 @@ fn label_changed(reader: &FieldDescriptor, writer: &FieldDescriptor) -> bool {
 
 /// Not the oneof that stands for `optional` in proto3.
 fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
-    field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
+    if field.field_descriptor_proto().proto3_optional() { None } else { field.containing_oneof() }
 }
 
 fn local_name(message: &MessageDescriptor) -> &str {

@@ -34,10 +34,8 @@ pub(super) fn read(
 
 /// Returns the bytes of a descriptor. A statement has a character that base64 lacks.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
-    STANDARD_PAD_INDIFFERENT
-        .decode(text.trim())
-        .ok()
-        .filter(|_| !text.trim_start().starts_with("//"))
+    let text = text.trim();
+    if text.starts_with("//") { None } else { STANDARD_PAD_INDIFFERENT.decode(text).ok() }
 }
 
 /// Custom options can only be decoded with the files that define them, which may include this one.

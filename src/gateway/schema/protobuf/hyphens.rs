@@ -24,8 +24,9 @@ impl Hidden {
             let is_name = token.starts_with(|first: char| {
                 first.is_ascii_alphabetic() || first == '_' || first == '.'
             });
-            let next = tokens.0.strip_prefix('-').filter(|_| is_name);
-            if next.is_some_and(|next| next.starts_with(|first: char| first.is_ascii_alphabetic()))
+            if is_name
+                && let Some(next) = tokens.0.strip_prefix('-')
+                && next.starts_with(|first: char| first.is_ascii_alphabetic())
             {
                 let end = text.len() - tokens.0.len();
                 hidden.text.extend([&text[copied..end], PLACEHOLDER]);

@@ -130,14 +130,15 @@ fn implicit_imports(source: &FileDescriptorProto) -> Vec<String> {
         .iter()
         .filter_map(|name| name.trim_start_matches('.').strip_prefix("google.protobuf."));
     let used = BTreeSet::from_iter(standard);
+    if used.is_empty() || source.package() == "google.protobuf" {
+        return Vec::new();
+    }
     let defines_used = |name: &String| {
         let file = known::standard(name).unwrap_or_default();
         file.message_type.iter().any(|message| used.contains(message.name()))
     };
-    let files = IMPLICIT_IMPORTS
-        .iter()
-        .filter(|_| !used.is_empty() && source.package() != "google.protobuf");
-    files.map(|name| format!("google/protobuf/{name}.proto")).filter(defines_used).collect()
+    let files = IMPLICIT_IMPORTS.iter().map(|name| format!("google/protobuf/{name}.proto"));
+    files.filter(defines_used).collect()
 }
 
 /// Confluent does not resolve options, so stored schemas use some that they do not import. Such a

@@ -98,7 +98,7 @@ impl Printer {
         let mut plain = String::new();
         let mut members = vec![String::new(); message.oneof_decl.len()];
         for field in &message.field {
-            let oneof = field.oneof_index.filter(|_| !field.proto3_optional());
+            let oneof = if field.proto3_optional() { None } else { field.oneof_index };
             match oneof.and_then(|index| members.get_mut(usize::try_from(index).ok()?)) {
                 Some(members) => *members += &self.field("", field, &mut scope),
                 None => plain += &self.field(self.label(field), field, &mut scope),

@@ -5,7 +5,7 @@ use prost_reflect::prost_types::{
 };
 
 /// Visits each message before those nested in it.
-pub(super) fn messages(list: &mut [DescriptorProto], visit: &mut impl FnMut(&mut DescriptorProto)) {
+pub(super) fn messages(list: &mut [DescriptorProto], visit: &mut dyn FnMut(&mut DescriptorProto)) {
     for message in list {
         visit(message);
         messages(&mut message.nested_type, visit);
@@ -14,7 +14,7 @@ pub(super) fn messages(list: &mut [DescriptorProto], visit: &mut impl FnMut(&mut
 
 pub(super) fn enums(
     file: &mut FileDescriptorProto,
-    visit: &mut impl FnMut(&mut EnumDescriptorProto),
+    visit: &mut dyn FnMut(&mut EnumDescriptorProto),
 ) {
     file.enum_type.iter_mut().for_each(&mut *visit);
     messages(&mut file.message_type, &mut |of| of.enum_type.iter_mut().for_each(&mut *visit));
@@ -23,7 +23,7 @@ pub(super) fn enums(
 /// Visits the options of each element, as they were written.
 pub(super) fn options(
     file: &mut FileDescriptorProto,
-    visit: &mut impl FnMut(&mut Vec<UninterpretedOption>),
+    visit: &mut dyn FnMut(&mut Vec<UninterpretedOption>),
 ) {
     // Each kind of element has its own type of options, and they share no trait.
     macro_rules! visit_all {

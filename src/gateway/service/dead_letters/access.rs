@@ -24,7 +24,6 @@ use crate::{partition_indexes, topic_for};
 /// After this time, a request ends with a cursor.
 const SCAN_TIME: Duration = Duration::from_secs(5);
 
-/// The limits of one read.
 const READ_RECORDS_MAX: usize = 1000;
 const READ_BYTES_MAX: usize = 256 << 10;
 

@@ -21,7 +21,6 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Estimating the memory of a body is at least this many times faster than parsing it.
 const ESTIMATE_SPEEDUP: usize = 8;
 
-/// The parameters in the path.
 #[derive(Debug)]
 pub struct Path<T>(pub T);
 

@@ -33,7 +33,6 @@ const PLANNING_SPEEDUP: usize = 8;
 /// The longest wait for one round to be durable.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A record to produce.
 #[derive(Clone, Debug, Default)]
 pub struct NewRecord {
     /// By default the key decides, as in the Java client. The records of one call that have no key

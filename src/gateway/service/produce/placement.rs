@@ -13,7 +13,6 @@ use crate::error::ApiError;
 use crate::partition_indexes;
 use crate::read::{self, Position, ReadOptions, find_offsets};
 
-/// The limits of one read.
 const READ_RECORDS_MAX: usize = 100;
 const READ_BYTES_MAX: usize = 256 << 10;
 

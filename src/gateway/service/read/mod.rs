@@ -74,7 +74,6 @@ pub struct ReadOptions {
     pub filter: Option<Filter>,
 }
 
-/// The result of [`read`].
 #[derive(Debug)]
 pub struct Read {
     /// In the order of the positions. A batch that cannot be decoded gives an error with a

@@ -159,7 +159,6 @@ impl ChosenTransaction {
     }
 }
 
-/// Aborts the transaction `open`.
 async fn abort_as_operator(
     session: &Session,
     id: &str,

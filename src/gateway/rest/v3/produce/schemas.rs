@@ -120,7 +120,6 @@ impl<'a> Schemas<'a> {
     }
 }
 
-/// The encoding of a type that has no schema.
 fn without_schema(part: &ProduceRequestData) -> Result<Option<Encoding>, &'static str> {
     let encoding = match part.r#type {
         Some(EmbeddedFormat::Binary) => Encoding::Binary,

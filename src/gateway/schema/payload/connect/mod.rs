@@ -48,7 +48,10 @@ pub(super) fn render(bytes: &[u8]) -> Option<Result<Rendered, InvalidRecord>> {
     };
     members.sort_by(|a, b| a.0.cmp(&b.0));
     let [(first, mut payload), (second, schema)] = members.try_into().ok()?;
-    let shape = Shape::of(&schema).filter(|_| first == "payload" && second == "schema")?;
+    if first != "payload" || second != "schema" {
+        return None;
+    }
+    let shape = Shape::of(&schema)?;
     let mut converter = Converter::new(Direction::Show, text);
     Some(converter.convert(&shape, &mut payload).map(|()| {
         let numeric_decimals = converter.numeric_decimals;

@@ -27,7 +27,7 @@ const NULL_VALUE: &str = "google.protobuf.NullValue";
 fn wrapped_field(of: &MessageDescriptor) -> Option<FieldDescriptor> {
     let is_wrapper = of.parent_file().name() == "google/protobuf/wrappers.proto"
         || matches!(of.full_name(), "google.protobuf.Struct" | "google.protobuf.ListValue");
-    of.get_field(1).filter(|_| is_wrapper)
+    if is_wrapper { of.get_field(1) } else { None }
 }
 
 /// Whether the JSON is always an object of the message's fields.

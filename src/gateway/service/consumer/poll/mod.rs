@@ -58,7 +58,6 @@ pub struct Delivery {
     consumer: Option<(Arc<Shared>, OwnedSemaphorePermit)>,
 }
 
-/// The result of one attempt of a poll.
 enum Attempt {
     Done(Polled),
     /// Positions have changed, or have yet to be found.
