@@ -17,4 +17,5 @@ mod request_spans;
 mod router;
 mod tasks;
 
-pub use port::GatewayPort;
+pub use self::forwarding::preface;
+pub use self::port::GatewayPort;

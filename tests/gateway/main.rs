@@ -23,6 +23,7 @@ mod records;
 mod registry;
 mod streams;
 mod v2;
+mod json_text;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};
 use highwater_test_support as support;

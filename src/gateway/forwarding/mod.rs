@@ -6,7 +6,7 @@
 
 mod groups;
 mod link;
-pub(crate) mod preface;
+pub mod preface;
 
 use std::convert::Infallible;
 use std::sync::Arc;

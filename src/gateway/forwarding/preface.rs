@@ -1,7 +1,7 @@
 //! What precedes the client's bytes on a stream from one broker to another.
 //!
 //! The sender writes an `i32` length, an `i16` version and an [`Origin`], as a nullable struct that
-//! is never null. The receiver responds with a [`Verdict`] of one byte.
+//! is never null. The receiver responds with a `Verdict` of one byte.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,16 +17,16 @@ const PREFACE_BYTES_MAX: u32 = 64 * 1024;
 
 /// A client's connection, as the broker that accepted it sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) client: SocketAddr,
-    pub(crate) local_address: IpAddr,
+pub struct Origin {
+    pub client: SocketAddr,
+    pub local_address: IpAddr,
     /// That of the client's certificate, or the anonymous one.
-    pub(crate) principal: Principal,
-    pub(crate) has_tls: bool,
+    pub principal: Principal,
+    pub has_tls: bool,
     /// The name and the protocol of the listener whose security the port shares.
-    pub(crate) security: String,
+    pub security: String,
     /// The names that the broker advertises.
-    pub(crate) hosts: Vec<String>,
+    pub hosts: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(crate) async fn respond(
     stream.flush().await
 }
 
-fn encode(origin: &Origin) -> Vec<u8> {
+pub fn encode(origin: &Origin) -> Vec<u8> {
     let encoded = Some(EncodedOrigin {
         client: origin.client.to_string(),
         local_address: origin.local_address.to_string(),
@@ -95,7 +95,7 @@ fn encode(origin: &Origin) -> Vec<u8> {
     writer.into_bytes()
 }
 
-fn decode(preface: &[u8]) -> io::Result<Origin> {
+pub fn decode(preface: &[u8]) -> io::Result<Origin> {
     let mut reader = StructReader::new(preface);
     let version = reader.i16().map_err(io::Error::other)?;
     if version != VERSION {
@@ -111,39 +111,4 @@ fn decode(preface: &[u8]) -> io::Result<Origin> {
         security: encoded.security,
         hosts: encoded.hosts,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn origin() -> Origin {
-        Origin {
-            client: "[2001:db8::1]:40000".parse().unwrap(),
-            local_address: "192.0.2.1".parse().unwrap(),
-            principal: Principal::user("CN=alice".to_owned()),
-            has_tls: true,
-            security: "SECURE://SSL".to_owned(),
-            hosts: vec!["broker-2".to_owned()],
-        }
-    }
-
-    #[test]
-    fn a_preface_is_read_as_it_was_written() {
-        assert_eq!(decode(&encode(&origin())).unwrap(), origin());
-        assert!(decode(&[0, 0, 0xff]).is_err(), "a null origin");
-    }
-
-    #[test]
-    fn a_truncated_preface_is_an_error_and_no_changed_byte_causes_a_panic() {
-        let preface = encode(&origin());
-        for position in 0..preface.len() {
-            assert!(decode(&preface[..position]).is_err(), "truncated at {position}");
-            for byte in 0..=u8::MAX {
-                let mut changed = preface.clone();
-                changed[position] = byte;
-                let _ = decode(&changed);
-            }
-        }
-    }
 }

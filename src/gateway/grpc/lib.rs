@@ -1,16 +1,15 @@
 //! The gRPC API: the package `highwater.v1`, reflection and health. `docs/gateway/grpc.md`
 //! describes it.
 //!
-//! - `proto`: the messages. `generate` writes them, and the list of methods, to `generated/`.
+//! - `proto`: the messages. `tests/gateway/grpc/generate.rs` writes them, and the list of methods,
+//!   to `generated/`.
 //! - `transport`: the limits on messages and streams, decoding and encoding.
 //! - `services`: the handlers.
 
 #![deny(unsafe_code)]
 
-#[cfg(test)]
-mod generate;
 mod health;
-mod proto;
+pub mod proto;
 mod services;
 mod transport;
 
@@ -29,7 +28,9 @@ use tonic::server::NamedService;
 use tonic_reflection::server::Builder;
 
 use self::services::{Services, api};
-pub use self::transport::{CallKind, FirstMessage, read_group};
+pub use self::transport::{
+    CallKind, EXPANSION_MAX, EncodedRecords, FirstMessage, Framing, Outline, read_group,
+};
 
 /// A request for reflection has only a name.
 const REFLECTION_BYTES_MAX: usize = 4096;

@@ -1,4 +1,4 @@
-//! The messages that `generate` makes from `proto/highwater/v1`.
+//! The messages that are generated from `proto/highwater/v1`.
 
 #![allow(clippy::all, dead_code, missing_docs, reason = "generated")]
 

@@ -21,9 +21,9 @@ mod register;
 mod remote;
 mod resolve;
 mod rights;
-mod store;
+pub mod store;
 
 pub use self::api::routes;
 pub use self::codec::{DecodeError, Decoder, Encoder, KnownSchema, RecordsFor, SchemaSelector};
+pub use self::errors::states_doubt;
 pub use self::store::{Inspection, Registry};
-pub use errors::states_doubt;

@@ -2,8 +2,8 @@
 
 #![deny(unsafe_code)]
 
-mod compact;
 pub mod extensions;
+pub mod json_text;
 pub mod queues;
 mod records;
 mod renderer;

@@ -6,7 +6,7 @@ use serde::de::Error as _;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::compact::compacted;
+use super::json_text::compacted;
 use super::records::Base64;
 
 /// The form of keys and values: any JSON, a string, or a string in base64. Header values are

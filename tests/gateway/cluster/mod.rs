@@ -7,6 +7,7 @@ mod failures;
 mod groups;
 mod records;
 mod serving;
+mod preface;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

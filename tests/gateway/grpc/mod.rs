@@ -5,6 +5,8 @@ pub(crate) mod call;
 mod limits;
 mod rights;
 mod streams;
+mod generate;
+mod parsers;
 
 use serde_json::{Value, json};
 

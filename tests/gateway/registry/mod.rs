@@ -17,6 +17,8 @@ mod takeover;
 pub(crate) mod texts;
 mod validation;
 mod values;
+mod caches;
+mod state;
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ const RECORDS_MAX: usize = 100_000;
 
 /// The most memory that one byte of a request takes when decoded. An empty element of a repeated
 /// field has 2 bytes, and becomes a struct in a vector that may be half empty.
-pub(super) const EXPANSION_MAX: usize = 128;
+pub const EXPANSION_MAX: usize = 128;
 
 /// The memory for one record apart from its content, from decoding until the response.
 const RECORD_BYTES: usize = 192;

@@ -44,7 +44,7 @@ pub(super) struct Inbound {
 
 /// The position in the current message.
 #[derive(Debug, Default)]
-pub(super) struct Framing {
+pub struct Framing {
     prefix: [u8; PREFIX_BYTES],
     /// Including the prefix. Zero between messages.
     received: usize,
@@ -138,7 +138,7 @@ async fn login_expired(call: &Call, expires_at: Option<Duration>) -> Status {
 
 impl Framing {
     /// Returns how many of `bytes` belong to the current message, and moves past them.
-    pub(super) fn advance(&mut self, bytes: &[u8], bytes_max: usize) -> Result<usize, Status> {
+    pub fn advance(&mut self, bytes: &[u8], bytes_max: usize) -> Result<usize, Status> {
         let start = self.received;
         if let Some(missing) = self.prefix.get_mut(start..) {
             let count = missing.len().min(bytes.len());

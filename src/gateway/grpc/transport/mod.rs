@@ -12,8 +12,6 @@ mod first_message;
 mod inbound;
 mod outbound;
 mod records;
-#[cfg(test)]
-mod tests;
 
 use std::sync::{Arc, OnceLock};
 
@@ -34,11 +32,14 @@ use tokio::sync::oneshot;
 
 pub(super) use self::call::{Call, Inbox, Outbox, Reply, StreamReply};
 pub(super) use self::codec::Encoded;
+pub use self::decode::EXPANSION_MAX;
 pub(super) use self::decode::{WithRecords, decode_with_records};
 pub(super) use self::dispatch::{Method, Service, serve_stream, serve_unary};
 pub use self::first_message::{CallKind, FirstMessage, read_group};
+pub use self::inbound::Framing;
 use self::inbound::Inbound;
 use self::outbound::{Outbound, Progress};
+pub use self::records::{EncodedRecords, Outline};
 
 /// The compression flag and the length in front of each message.
 const PREFIX_BYTES: usize = 5;

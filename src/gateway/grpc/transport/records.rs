@@ -20,7 +20,7 @@ const TIMESTAMP: u32 = 5;
 
 /// Valid records in their request, which is shorter than 4 GiB.
 #[derive(Debug)]
-pub(crate) struct EncodedRecords {
+pub struct EncodedRecords {
     request: Bytes,
     slots: Vec<Slot>,
     header_count: usize,
@@ -39,13 +39,13 @@ struct Slot {
 
 /// What must be known about a request before memory is allocated for it.
 #[derive(Debug, Default)]
-pub(super) struct Outline {
-    pub(super) records: usize,
+pub struct Outline {
+    pub records: usize,
     pub(super) other_bytes: usize,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Malformed {
+pub enum Malformed {
     #[error(transparent)]
     Encoding(#[from] DecodeError),
     #[error("a field is longer than its message")]
@@ -63,7 +63,7 @@ enum Value<'a> {
 }
 
 impl Outline {
-    pub(super) fn of(mut request: &[u8]) -> Result<Self, Malformed> {
+    pub fn of(mut request: &[u8]) -> Result<Self, Malformed> {
         let mut outline = Self::default();
         while !request.is_empty() {
             let before = request.len();
@@ -78,7 +78,7 @@ impl Outline {
 
 impl EncodedRecords {
     /// Returns the other fields of a request, and its records, of which there are `count`.
-    pub(super) fn split<T: Message + Default>(
+    pub fn split<T: Message + Default>(
         request: Bytes,
         count: usize,
     ) -> Result<(T, Self), Malformed> {
@@ -143,7 +143,7 @@ impl EncodedRecords {
         self.header_count
     }
 
-    pub(super) fn copy(&self) -> Vec<NewRecord> {
+    pub fn copy(&self) -> Vec<NewRecord> {
         (0..self.count()).map(|index| self.copy_of(index)).collect()
     }
 

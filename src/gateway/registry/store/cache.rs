@@ -29,7 +29,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A schema that counts against the budget for as long as the cache or a request has it.
 #[derive(Debug)]
-pub(crate) struct ParsedSchema {
+pub struct ParsedSchema {
     schema: Schema,
     /// That of `schema`.
     bytes: usize,
@@ -38,7 +38,7 @@ pub(crate) struct ParsedSchema {
 
 /// Whether a small schema is cached once it is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Retention {
+pub enum Retention {
     Keep,
     /// For a pass over many schemas, which would otherwise evict those that are in use.
     Discard,
@@ -49,7 +49,7 @@ type Parsed = Result<Arc<ParsedSchema>, InvalidSchema>;
 /// A key covers the referenced texts, so it is never stale. Failures are cached too, since every
 /// record of a topic may name the same schema.
 #[derive(Debug)]
-pub(super) struct Cache {
+pub struct Cache {
     pool: Arc<ByteBudget>,
     entries: Mutex<Entries>,
     large_added: Notify,
@@ -94,7 +94,7 @@ impl ParsedSchema {
 
 impl Cache {
     /// Small schemas get a quarter of `pool`.
-    pub(super) fn new(pool: Arc<ByteBudget>) -> Self {
+    pub fn new(pool: Arc<ByteBudget>) -> Self {
         let entries = Entries {
             small: HashMap::new(),
             order: VecDeque::new(),
@@ -112,7 +112,7 @@ impl Cache {
         }
     }
 
-    pub(super) fn get(&self, key: Digest) -> Option<Parsed> {
+    pub fn get(&self, key: Digest) -> Option<Parsed> {
         let mut entries = self.entries.lock();
         if let Some(small) = entries.small.get(&key) {
             return Some(small.clone());
@@ -126,7 +126,7 @@ impl Cache {
         self.pool.limit_bytes() / 4
     }
 
-    pub(super) fn insert(
+    pub fn insert(
         &self,
         key: Digest,
         result: Result<Schema, InvalidSchema>,
@@ -172,7 +172,7 @@ impl Cache {
     }
 
     /// Runs until it is cancelled.
-    pub(super) async fn drop_large_schemas(&self, clock: &dyn Clock) {
+    pub async fn drop_large_schemas(&self, clock: &dyn Clock) {
         loop {
             self.large_added.notified().await;
             let until_idle = async {
@@ -235,108 +235,4 @@ impl Entries {
 
 fn entry_bytes(parsed: &Parsed) -> usize {
     parsed.as_ref().map_or(ENTRY_BYTES, |schema| schema.cached_bytes())
-}
-
-#[cfg(test)]
-mod tests {
-    use highwater_env::{ManualClock, Pool};
-    use highwater_gateway_schema::Format;
-    use highwater_types::Timestamp;
-
-    use super::super::model::digest_of;
-    use super::*;
-
-    const BUDGET_BYTES: usize = 4 << 20;
-    const LARGE: usize = 100_000;
-
-    fn cache() -> (Arc<ByteBudget>, Cache) {
-        let budget = ByteBudget::new(BUDGET_BYTES);
-        let cache = Cache::new(budget.pool(Pool::Schemas));
-        (budget, cache)
-    }
-
-    fn insert(cache: &Cache, note_bytes: usize) -> Digest {
-        let text = format!(r#"{{"type":"int","note":"{}"}}"#, "n".repeat(note_bytes));
-        let key = digest_of([text.as_bytes()]);
-        cache.insert(key, Schema::parse(Format::Avro, &text, &[]), Retention::Keep).unwrap();
-        key
-    }
-
-    #[test]
-    fn small_schemas_stay_within_their_share_and_evict_no_large_one() {
-        let (budget, cache) = cache();
-        let large = insert(&cache, LARGE);
-        let large_bytes = budget.used_bytes();
-        let small: Vec<_> = (0..200).map(|bytes| insert(&cache, bytes)).collect();
-        assert!(budget.used_bytes() - large_bytes <= BUDGET_BYTES / 16);
-        let is_kept = [large, small[0], small[199]].map(|key| cache.get(key).is_some());
-        assert_eq!(is_kept, [true, false, true]);
-    }
-
-    #[test]
-    fn the_four_large_schemas_that_were_used_last_are_kept() {
-        let (_, cache) = cache();
-        let keys = [0, 1, 2, 3].map(|more| insert(&cache, LARGE + more));
-        cache.get(keys[0]);
-        insert(&cache, LARGE + 4);
-        assert_eq!(keys.map(|key| cache.get(key).is_some()), [true, false, true, true]);
-    }
-
-    #[test]
-    fn large_schemas_take_more_than_half_of_the_budget_only_alone_or_if_two_alternate() {
-        let (budget, cache) = cache();
-        let size_of = |key| cache.get(key).map(|parsed| parsed.unwrap().memory_bytes());
-        let keys = [0, 1].map(|more| insert(&cache, 3 * LARGE + more));
-        assert_eq!(keys.map(size_of), [None, Some(budget.used_bytes())]);
-        insert(&cache, 3 * LARGE);
-        let sizes = keys.map(|key| size_of(key).unwrap());
-        assert_eq!(budget.used_bytes(), sizes[0] + sizes[1]);
-        assert!(budget.used_bytes() > BUDGET_BYTES / 2);
-
-        assert!(size_of(insert(&cache, 10 * LARGE)) > Some(budget.used_bytes()));
-        assert_eq!(budget.used_bytes(), BUDGET_BYTES - BUDGET_BYTES / 8);
-    }
-
-    #[test]
-    fn a_large_schema_is_charged_in_full_once_other_state_has_made_room() {
-        let (budget, cache) = cache();
-        let mut other_state = budget.pool(Pool::Schemas).empty_permit();
-        other_state.resize(BUDGET_BYTES);
-        let key = insert(&cache, LARGE);
-        drop(other_state);
-        assert_eq!(cache.get(key).unwrap().unwrap().memory_bytes(), budget.used_bytes());
-    }
-
-    #[test]
-    fn an_evicted_schema_is_charged_until_its_last_user_drops_it() {
-        let (budget, cache) = cache();
-        let in_use = cache.get(insert(&cache, LARGE));
-        drop(cache);
-        assert!(budget.used_bytes() >= LARGE);
-        drop(in_use);
-        assert_eq!(budget.used_bytes(), 0);
-    }
-
-    #[tokio::test]
-    async fn large_schemas_are_dropped_when_they_are_idle_or_their_memory_is_needed() {
-        let (budget, cache) = cache();
-        let clock = ManualClock::with_timers(Timestamp::new(0));
-        let users = async {
-            insert(&cache, LARGE);
-            assert!(budget.take(BUDGET_BYTES).await.is_some());
-            insert(&cache, LARGE);
-            while budget.try_take(BUDGET_BYTES).is_none() {
-                tokio::task::yield_now().await;
-            }
-            insert(&cache, LARGE);
-            while budget.used_bytes() > 0 {
-                clock.advance_ms(1_000);
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::select! {
-            () = cache.drop_large_schemas(&clock) => unreachable!("it runs until it is cancelled"),
-            done = tokio::time::timeout(Duration::from_secs(60), users) => done.unwrap(),
-        }
-    }
 }

@@ -30,7 +30,7 @@ const LEVEL: i32 = 0;
 
 /// Says that the referrers of a version mean the schema `id`. A further loss makes it void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Confirmation {
+pub struct Confirmation {
     pub(super) id: i32,
     /// The number of offsets that were lost when it was written.
     pub(super) lost_offsets: i64,

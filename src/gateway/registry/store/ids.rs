@@ -15,7 +15,7 @@ const SCHEMA_BYTES: usize = size_of::<Definition>() + 96;
 pub(super) const ENTRY_BYTES: usize = 160;
 
 #[derive(Debug, Default)]
-pub(crate) struct Ids {
+pub struct Ids {
     /// Each has at least one user.
     schemas: BTreeMap<i32, Arc<Definition>>,
     /// An id, and the subject and the number of a version that has it.
@@ -60,17 +60,17 @@ impl Ids {
     }
 
     /// The ids that stand for exactly `wanted`.
-    pub(crate) fn of(&self, wanted: &Definition) -> impl Iterator<Item = i32> {
+    pub fn of(&self, wanted: &Definition) -> impl Iterator<Item = i32> {
         let is_same = |id: &i32| self.schemas[id].digest == wanted.digest;
         self.with_guid(wanted.guid).filter(is_same)
     }
 
-    pub(crate) fn reservation(&self, id: i32) -> Option<Digest> {
+    pub fn reservation(&self, id: i32) -> Option<Digest> {
         self.reserved.get(&id).copied()
     }
 
     /// The highest id that the topic has mentioned.
-    pub(crate) fn max_id(&self) -> i32 {
+    pub fn max_id(&self) -> i32 {
         self.max_id
     }
 

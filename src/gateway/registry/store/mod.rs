@@ -26,19 +26,17 @@ mod health;
 mod ids;
 pub(super) mod likeness;
 mod losses;
-pub(super) mod model;
-pub(super) mod names;
+pub mod model;
+pub mod names;
 mod new_ids;
 mod parser;
 mod read_back;
 mod reader;
-pub(super) mod record;
+pub mod record;
 mod reload;
 mod repair;
 pub(super) mod settings;
-pub(super) mod state;
-#[cfg(test)]
-mod tests;
+pub mod state;
 mod text_cache;
 mod topic;
 mod unusable;
@@ -60,15 +58,14 @@ use highwater_observe::warn;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
-use self::cache::Cache;
-pub(super) use self::cache::{ParsedSchema, Retention};
+pub use self::cache::{Cache, ParsedSchema, Retention};
 pub use self::health::Inspection;
 use self::health::LostSchemas;
 pub(super) use self::parser::ParseError;
 pub(super) use self::read_back::TextError;
 use self::reader::{Progress, Reader};
 use self::state::State;
-use self::text_cache::TextCache;
+pub use self::text_cache::TextCache;
 
 pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 

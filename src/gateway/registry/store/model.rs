@@ -14,13 +14,13 @@ use super::contract::{Contract, StoredContract};
 use super::likeness::Spellings;
 use super::{guid, names};
 
-pub(crate) type Digest = [u8; 32];
+pub type Digest = [u8; 32];
 
 /// What an id stands for.
 #[derive(Debug)]
-pub(crate) struct Definition {
+pub struct Definition {
     /// The context of the id, and of the references that name none.
-    pub(crate) context: Box<str>,
+    pub context: Box<str>,
     pub(crate) format: Format,
     pub(super) text: Text,
     pub(crate) references: Vec<SchemaReference>,
@@ -57,11 +57,11 @@ pub(crate) struct SchemaReference {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SchemaVersion {
-    pub(crate) subject: Arc<str>,
+pub struct SchemaVersion {
+    pub subject: Arc<str>,
     pub(crate) version: i32,
-    pub(crate) id: i32,
-    pub(crate) definition: Arc<Definition>,
+    pub id: i32,
+    pub definition: Arc<Definition>,
     /// That of its last record; `None` until it is read from the topic.
     pub(crate) written_at: Option<Timestamp>,
     /// That of its last record; [`Offset::NONE`] until it is read from the topic.
@@ -177,7 +177,7 @@ pub(super) fn content_digest(
 }
 
 /// The SHA-256 of `parts`, each preceded by its length as a big-endian `u64`.
-pub(super) fn digest_of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
+pub fn digest_of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
     let mut context = Context::new(&SHA256);
     for part in parts {
         context.update(&(part.len() as u64).to_be_bytes());

@@ -5,10 +5,10 @@
 //! and a mode, is a subject or such a prefix.
 
 /// The default context. Its settings are those of `/config` and `/mode`.
-pub(crate) const DEFAULT_CONTEXT: &str = "";
+pub const DEFAULT_CONTEXT: &str = "";
 
 /// The scope whose settings every context inherits. It has no subjects.
-pub(crate) const ALL_CONTEXTS: &str = ":.__GLOBAL:";
+pub const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 
 const CONTEXT_START: &str = ":.";
 const EXPLICIT_DEFAULT: &str = ":.:";

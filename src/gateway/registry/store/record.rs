@@ -44,7 +44,7 @@ const TENANT: &str = "default";
 
 /// A `None` is a tombstone. The subject of a config, a mode or `ClearSubject` may be any scope.
 #[derive(Clone, Debug)]
-pub(crate) enum Record {
+pub enum Record {
     /// To be encoded, its definition must hold its text.
     Schema(SchemaVersion),
     RemoveSchema {
@@ -97,7 +97,7 @@ pub(crate) enum Record {
 
 /// Why a record is skipped.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum UnreadableRecord {
+pub enum UnreadableRecord {
     #[error("invalid key: {0}")]
     Key(serde_json::Error),
     #[error("invalid value: {0}")]
@@ -231,7 +231,7 @@ impl SchemaVersion {
 }
 
 impl Record {
-    pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
+    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
         let key: Key = from_slice(key).map_err(UnreadableRecord::Key)?;
         let subject = names::normalize(&key.subject.unwrap_or_default());
         if key.magic > 1 {
@@ -274,7 +274,7 @@ impl Record {
         })
     }
 
-    pub(super) fn key(&self) -> Vec<u8> {
+    pub fn key(&self) -> Vec<u8> {
         let of = |keytype, subject: &str| {
             let subject = (!subject.is_empty()).then(|| subject.to_owned());
             Key {
@@ -319,7 +319,7 @@ impl Record {
         })
     }
 
-    pub(super) fn value(&self) -> Option<Vec<u8>> {
+    pub fn value(&self) -> Option<Vec<u8>> {
         fn of(subject: &str, fields: impl Serialize) -> Vec<u8> {
             to_json(&SubjectValue { subject: subject.to_owned(), fields })
         }

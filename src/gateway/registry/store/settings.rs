@@ -36,7 +36,7 @@ const HARMLESS: [&str; 3] = ["aliasForDeks", "compatibilityPolicy", "provenanceA
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = RegistryConfig)]
-pub(crate) struct Config {
+pub struct Config {
     #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
     pub(crate) level: Option<CompatibilityLevel>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -88,7 +88,7 @@ pub(crate) enum CompatibilityLevel {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 #[schema(as = RegistryMode)]
-pub(crate) enum Mode {
+pub enum Mode {
     #[default]
     ReadWrite,
     ReadOnly,

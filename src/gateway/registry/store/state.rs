@@ -25,7 +25,7 @@ const CONTEXT_BYTES: usize = 1024;
 const CONFIG_BYTES: usize = 2 * size_of::<Config>();
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub struct State {
     /// No subject is without versions. They are sorted, in a vector because most subjects have few.
     subjects: BTreeMap<Arc<str>, Vec<SchemaVersion>>,
     /// The subjects outside of the default context, sorted, by their names without the context.
@@ -92,13 +92,13 @@ impl State {
         following.map(|(name, _)| name).take_while(move |name| name.starts_with(prefix))
     }
 
-    pub(crate) fn ids(&self, context: &str) -> &Ids {
+    pub fn ids(&self, context: &str) -> &Ids {
         static NONE: Ids = Ids::NONE;
         self.contexts.get(context).unwrap_or(&NONE)
     }
 
     /// The contexts other than the default one that have a record or a schema, in order.
-    pub(crate) fn named_contexts(&self) -> impl Iterator<Item = &str> {
+    pub fn named_contexts(&self) -> impl Iterator<Item = &str> {
         let listed = self.contexts.iter().filter(|(_, ids)| ids.is_recorded || ids.has_schemas());
         listed.map(|(context, _)| context.as_str()).filter(|context| *context != DEFAULT_CONTEXT)
     }
@@ -159,7 +159,7 @@ impl State {
     }
 
     /// Prefers a live version, and then a later one.
-    pub(crate) fn version_with_id(&self, subject: &str, id: i32) -> Option<&SchemaVersion> {
+    pub fn version_with_id(&self, subject: &str, id: i32) -> Option<&SchemaVersion> {
         let (name, versions) = self.subjects.get_key_value(subject)?;
         let users = self.ids(names::context_of(subject)).users(id, Arc::clone(name));
         users
@@ -222,12 +222,12 @@ impl State {
     }
 
     /// An estimate of the memory of the state.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The records for the reservations that have none, highest id first.
-    pub(super) fn missing_reservations(&self) -> impl Iterator<Item = Record> {
+    pub fn missing_reservations(&self) -> impl Iterator<Item = Record> {
         self.contexts.iter().flat_map(|(context, ids)| {
             let record = |id| Record::ReserveId {
                 context: context.clone(),
@@ -308,7 +308,7 @@ impl State {
     }
 
     /// An id that is in use keeps its definition.
-    pub(super) fn apply(&mut self, record: Record) {
+    pub fn apply(&mut self, record: Record) {
         match record {
             Record::Schema(version) => {
                 self.forget_cleared(Arc::clone(&version.subject), version.version);
@@ -367,10 +367,7 @@ impl State {
         self.subjects(prefix).take(count).filter(move |subject| names::contains(scope, subject))
     }
 
-    pub(crate) fn versions_in<'a>(
-        &'a self,
-        scope: &'a str,
-    ) -> impl Iterator<Item = &'a SchemaVersion> {
+    pub fn versions_in<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a SchemaVersion> {
         self.subjects_in(scope).flat_map(|subject| self.versions(subject))
     }
 
@@ -484,8 +481,7 @@ impl State {
     }
 
     /// What remains of [`Self::bytes`] once everything is deleted.
-    #[cfg(test)]
-    pub(super) fn bytes_of_contexts(&self) -> usize {
+    pub fn bytes_of_contexts(&self) -> usize {
         self.contexts.keys().map(|context| context_bytes(context)).sum()
     }
 }

@@ -12,7 +12,7 @@ const ENTRY_BYTES: usize = 256;
 
 /// Evicts with the CLOCK algorithm. A key covers its text, so an entry is never stale.
 #[derive(Debug)]
-pub(super) struct TextCache {
+pub struct TextCache {
     entries: HashMap<Digest, Entry>,
     /// The keys, starting with the next candidate for eviction.
     order: VecDeque<Digest>,
@@ -29,22 +29,22 @@ struct Entry {
 }
 
 impl TextCache {
-    pub(super) fn new(memory: BytePermit) -> Self {
+    pub fn new(memory: BytePermit) -> Self {
         Self { entries: HashMap::new(), order: VecDeque::new(), bytes: 0, bytes_max: 0, memory }
     }
 
-    pub(super) fn get(&mut self, key: &Digest) -> Option<Arc<str>> {
+    pub fn get(&mut self, key: &Digest) -> Option<Arc<str>> {
         let entry = self.entries.get_mut(key)?;
         entry.is_used = true;
         Some(Arc::clone(&entry.text))
     }
 
     /// Like [`Self::get`], but does not count as a use.
-    pub(super) fn peek(&self, key: &Digest) -> Option<Arc<str>> {
+    pub fn peek(&self, key: &Digest) -> Option<Arc<str>> {
         self.entries.get(key).map(|entry| Arc::clone(&entry.text))
     }
 
-    pub(super) fn insert(&mut self, key: Digest, text: Arc<str>) {
+    pub fn insert(&mut self, key: Digest, text: Arc<str>) {
         let bytes = ENTRY_BYTES + text.len();
         if bytes > self.bytes_max || self.entries.contains_key(&key) {
             return;
@@ -55,7 +55,7 @@ impl TextCache {
         self.order.push_back(key);
     }
 
-    pub(super) fn set_limit(&mut self, bytes_max: usize) {
+    pub fn set_limit(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
         self.evict();
         if self.order.len() < self.order.capacity() / 4 {
@@ -77,28 +77,5 @@ impl TextCache {
             }
         }
         self.memory.resize(self.bytes);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use highwater_env::{ByteBudget, Pool};
-
-    use super::*;
-
-    #[test]
-    fn a_text_in_use_outlasts_any_number_of_others_within_the_limit() {
-        let budget = ByteBudget::new(1 << 20);
-        let mut cache = TextCache::new(budget.pool(Pool::Schemas).empty_permit());
-        cache.set_limit(10_000);
-        for key in 0..=255 {
-            cache.insert([key; 32], "t".repeat(1_000).into());
-            assert!(cache.get(&[0; 32]).is_some() && cache.peek(&[key; 32]).is_some());
-            assert!((1_000..=10_000).contains(&budget.used_bytes()));
-        }
-        cache.insert([1; 32], "t".repeat(10_000).into());
-        assert_eq!([1, 255].map(|key| cache.peek(&[key; 32]).is_some()), [false, true]);
-        cache.set_limit(0);
-        assert_eq!(budget.used_bytes(), 0);
     }
 }

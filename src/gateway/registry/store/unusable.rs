@@ -37,7 +37,7 @@ struct Value {
 impl State {
     /// Keeps the id of an unusable record from being assigned. A schema without an id is a loss,
     /// because compaction removes the record that it replaces.
-    pub(super) fn salvage(&mut self, stored: &OwnedRecord) {
+    pub fn salvage(&mut self, stored: &OwnedRecord) {
         let key_bytes = stored.key.as_deref().unwrap_or_default();
         let key: Key = from_slice(key_bytes).unwrap_or_default();
         if key.keytype == "ASSOC" {

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::record_list::{Entry, RecordList};
-use crate::compact::append_compacted;
+use crate::json_text::append_compacted;
 use crate::records::RecordHeader;
 use crate::v2::format::EmbeddedFormat;
 

@@ -7,7 +7,6 @@ mod producer;
 mod reader;
 mod record;
 mod schemas;
-mod splitter;
 mod stream;
 
 use std::collections::HashSet;

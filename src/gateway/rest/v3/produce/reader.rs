@@ -13,7 +13,7 @@ use highwater_gateway_service::streams::login_expiry;
 use http_body_util::BodyExt as _;
 
 use super::RECORDS_MAX;
-use super::splitter::Splitter;
+use crate::json_text::Splitter;
 
 /// How long the client may take to send the next record completely.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::compact::compacted;
+use crate::json_text::compacted;
 use crate::records::Base64;
 
 // A misspelled `value` must not write a tombstone.

@@ -1,7 +1,6 @@
-//! Checks that `generated/` is what `proto/` gives, and rewrites it if `HIGHWATER_WRITE_DOCS` is
-//! set. The files are checked in, so that a build does not have to compile the generator first.
-
-#![allow(clippy::disallowed_methods, reason = "these are files of the repository")]
+//! Checks that `src/gateway/grpc/generated` is what `proto` beside it gives, and rewrites it if
+//! `HIGHWATER_WRITE_DOCS` is set. The files are checked in, so that a build does not have to
+//! compile the generator first.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,7 +11,7 @@ use protox::prost_reflect::{DescriptorPool, MethodDescriptor};
 
 #[test]
 fn generated_code_is_up_to_date() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/gateway/grpc");
     let entries = fs::read_dir(root.join("proto/highwater/v1")).unwrap();
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));

@@ -1,14 +1,15 @@
-//! Removes the formatting from JSON text, so that a key has the same bytes, and so the same
-//! partition, however a client writes it. Numbers and the order of fields are kept as they are.
+//! Works on JSON text without parsing it: removes its formatting, and finds the ends of objects
+//! that arrive in pieces.
 
-const DEPTH_MAX: usize = 128;
+pub const DEPTH_MAX: usize = 128;
 
 #[derive(Debug, thiserror::Error)]
 #[error("JSON is nested over {DEPTH_MAX} deep")]
-pub(super) struct TooDeep;
+pub struct TooDeep;
 
-/// The compact form of valid JSON.
-pub(super) fn compacted(json: &str) -> Result<Vec<u8>, TooDeep> {
+/// The compact form of valid JSON, so that a key has the same bytes, and so the same partition,
+/// however a client writes it. Numbers and the order of fields are kept as they are.
+pub fn compacted(json: &str) -> Result<Vec<u8>, TooDeep> {
     let mut buffer = Vec::new();
     append_compacted(json, &mut buffer).map(|()| buffer)
 }
@@ -85,55 +86,38 @@ fn with_fewest_escapes(string: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&serde_json::from_slice::<String>(string).ok()?).ok()
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use serde_json::{Value, json};
+/// The position within a sequence of JSON objects. It does not validate them.
+#[derive(Debug, Default)]
+pub struct Splitter {
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
 
-    use super::DEPTH_MAX;
-
-    fn compact(mut text: Vec<u8>) -> Option<Vec<u8>> {
-        super::compact(&mut text).map(|len| text[..len].to_vec())
+impl Splitter {
+    /// Consumes `piece` up to the end of the current object, and returns that length. Returns
+    /// `None` if the object continues in the next piece.
+    pub fn find_end(&mut self, piece: &[u8]) -> Option<usize> {
+        let is_end = |byte: &u8| {
+            match (self.is_structural(*byte), byte) {
+                (true, b'{') => self.depth += 1,
+                (true, b'}') => self.depth = self.depth.saturating_sub(1),
+                _ => return false,
+            }
+            self.depth == 0
+        };
+        piece.iter().position(is_end).map(|index| index + 1)
     }
 
-    #[test]
-    fn only_formatting_is_removed() {
-        for (text, expected) in [
-            (r#"{ "b": [1.50, 1e400], "a": " x " }"#, r#"{"b":[1.50,1e400],"a":" x "}"#),
-            (r#"[ "\u00e9\/\ud83d\ude00\u000a", "\\", "\" " ]"#, r#"["é/😀\n","\\","\" "]"#),
-            (r#"[ "\ud83d" ]"#, r#"["\ud83d"]"#),
-        ] {
-            assert_eq!(compact(text.into()), Some(expected.into()));
+    /// Consumes one byte, and returns whether it is outside of all strings.
+    fn is_structural(&mut self, byte: u8) -> bool {
+        let was_in_string = self.is_in_string;
+        match byte {
+            _ if self.is_escaped => self.is_escaped = false,
+            b'\\' if was_in_string => self.is_escaped = true,
+            b'"' => self.is_in_string = !was_in_string,
+            _ => {}
         }
-    }
-
-    #[test]
-    fn nesting_is_limited() {
-        let nested = |depth| ["[".repeat(depth), "]".repeat(depth)].concat().into_bytes();
-        assert!(compact(nested(DEPTH_MAX)).is_some());
-        assert!(compact(nested(DEPTH_MAX + 1)).is_none());
-    }
-
-    fn values() -> impl Strategy<Value = Value> {
-        let leaf = prop_oneof![
-            any::<i64>().prop_map(Value::from),
-            r#"[ "\\/u\[\x00é]*"#.prop_map(Value::from)
-        ];
-        leaf.prop_recursive(4, 32, 4, |inner| {
-            (r#"[ "\\a]*"#, inner.clone(), inner).prop_map(|(key, a, b)| json!([a, { key: b }]))
-        })
-    }
-
-    proptest! {
-        #[test]
-        fn pretty_text_becomes_compact_text(value in values()) {
-            let pretty = format!("{value:#}").replace('é', r"\u00e9");
-            prop_assert_eq!(compact(pretty.into()), Some(value.to_string().into()));
-        }
-
-        #[test]
-        fn invalid_text_does_not_panic(text in r#"[ "\\/u0\[\]{}]*"#) {
-            prop_assert!(compact(text.clone().into()).is_none_or(|compacted| compacted.len() <= text.len()));
-        }
+        !was_in_string && !self.is_in_string
     }
 }

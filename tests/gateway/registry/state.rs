@@ -1,11 +1,12 @@
+//! The records of `_schemas` and the state that they produce, without a broker.
+
+use highwater_gateway_registry::store::names::{ALL_CONTEXTS, DEFAULT_CONTEXT};
+use highwater_gateway_registry::store::record::Record;
+use highwater_gateway_registry::store::state::State;
 use highwater_log::OwnedRecord;
 use highwater_types::{Offset, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-
-use super::names::{ALL_CONTEXTS, DEFAULT_CONTEXT};
-use super::record::Record;
-use super::state::State;
 
 fn apply(state: &mut State, stored: &OwnedRecord) {
     match Record::decode(stored.key.as_deref().unwrap(), stored.value.as_deref()) {
@@ -16,12 +17,12 @@ fn apply(state: &mut State, stored: &OwnedRecord) {
 
 fn fixture(file: &str) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
     let text = match file {
-        "confluent" => include_str!("../../../../tests/golden/schema-registry/confluent.tsv"),
+        "confluent" => include_str!("../../golden/schema-registry/confluent.tsv"),
         "context" => {
-            include_str!("../../../../tests/golden/schema-registry/reserved-id-in-context-v1.tsv")
+            include_str!("../../golden/schema-registry/reserved-id-in-context-v1.tsv")
         }
-        "confluent-8" => include_str!("../../../../tests/golden/schema-registry/confluent-8.tsv"),
-        _ => include_str!("../../../../tests/golden/schema-registry/reserved-id-v1.tsv"),
+        "confluent-8" => include_str!("../../golden/schema-registry/confluent-8.tsv"),
+        _ => include_str!("../../golden/schema-registry/reserved-id-v1.tsv"),
     };
     let fields = text.lines().map(|line| line.split_once('\t').unwrap());
     fields.map(|(key, value)| (key.into(), (value != "null").then(|| value.into()))).collect()

@@ -1,5 +1,6 @@
 //! Compares our parsers with the generated decoder, on valid and on damaged input.
 
+use highwater_gateway_grpc::{EXPANSION_MAX, EncodedRecords, Framing, Outline, proto};
 use highwater_gateway_service::produce::{NewRecord, Records};
 use highwater_log::{BatchBuilder, BatchTemplate};
 use highwater_types::Timestamp;
@@ -8,11 +9,6 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
-
-use super::decode::EXPANSION_MAX;
-use super::inbound::Framing;
-use super::records::{EncodedRecords, Outline};
-use crate::proto;
 
 fn bytes() -> impl Strategy<Value = Option<Vec<u8>>> {
     option::of(prop_oneof![vec(any::<u8>(), 0..4), vec(any::<u8>(), 60..140)])
