@@ -10,12 +10,19 @@
 mod console;
 mod forwarding;
 mod known_parameters;
-mod limits;
 mod port;
-mod request_metrics;
-mod request_spans;
 mod router;
 mod tasks;
+mod telemetry;
+
+use std::time::Duration;
 
 pub use self::forwarding::preface;
 pub use self::port::GatewayPort;
+
+/// The limit on the headers of a request, also between brokers. Tokens can have many kilobytes.
+pub(crate) const HEADER_BYTES_MAX: u32 = 64 * 1024;
+
+/// A connection without a request in progress is closed after one to two of these periods. That
+/// also limits the time for sending headers, and for reading a complete response.
+pub(crate) const IDLE_PERIOD: Duration = Duration::from_secs(30);

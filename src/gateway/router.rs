@@ -3,19 +3,19 @@
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
 
-use axum::Extension;
-use axum::Router;
 use axum::extract::Request;
 use axum::http::header;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
+use axum::{Extension, Router};
 use bytes::Bytes;
 use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_gateway_admin as admin;
 use highwater_gateway_grpc as grpc;
-use highwater_gateway_registry::{self as registry, Registry};
+use highwater_gateway_registry as registry;
+use highwater_gateway_registry::Registry;
 use highwater_gateway_rest as rest;
 use highwater_gateway_service::consumer::Consumers;
 use highwater_gateway_service::error::ApiError;
@@ -29,10 +29,10 @@ use tokio::sync::Mutex as AsyncMutex;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Info, OpenApi};
 
+use super::console;
 use super::forwarding::{forward_to_controller, forward_to_coordinator};
 use super::known_parameters::{KnownParameters, refuse_unknown};
-use super::request_metrics::{Meter, measure};
-use super::{console, request_spans};
+use super::telemetry::{self, Meter, measure};
 
 /// What the APIs keep between requests, and their routes.
 pub(crate) struct Services {
@@ -95,7 +95,7 @@ impl Services {
             .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
             .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
             .layer(from_fn_with_state(Arc::clone(context), scope::enter))
-            .layer(from_fn(request_spans::trace))
+            .layer(from_fn(telemetry::trace))
             .layer(from_fn_with_state(Arc::clone(context), forward_to_coordinator))
             .layer(from_fn_with_state(Authenticator::new(context), authenticate))
             .layer(from_fn(forward_to_controller))

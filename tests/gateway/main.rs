@@ -13,6 +13,7 @@ mod cluster;
 mod console;
 mod dev;
 mod grpc;
+mod json_text;
 mod limits;
 mod logins;
 mod metrics;
@@ -23,7 +24,6 @@ mod records;
 mod registry;
 mod streams;
 mod v2;
-mod json_text;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};
 use highwater_test_support as support;

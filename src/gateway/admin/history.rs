@@ -20,7 +20,7 @@ use highwater_types::{BrokerId, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::connections::{ClientIdentity, broker_ids};
+use super::clients::{ClientIdentity, broker_ids};
 
 /// How many topics, and how many clients, a response has for each measure.
 const BUSIEST_PER_MEASURE: usize = 10;

@@ -4,17 +4,14 @@
 
 #![deny(unsafe_code)]
 
-mod acls;
-mod client_metrics;
-mod connections;
+mod access;
+mod clients;
 mod groups;
 mod history;
 mod overview;
 mod queues;
-mod quotas;
 mod topics;
 mod transactions;
-mod users;
 mod v3;
 
 use std::sync::Arc;
@@ -46,7 +43,7 @@ fn broker_routes(context: &Arc<Context>) -> Routes {
         .routes(routes!(history::get_history))
         .routes(routes!(history::list_busiest))
         .routes(routes!(history::get_lag_history))
-        .routes(routes!(connections::list_connections))
+        .routes(routes!(clients::list_connections))
         .with_state(Arc::clone(context));
     let resources = Routes::new()
         .routes(routes!(topics::list_topic_usage))
@@ -56,12 +53,12 @@ fn broker_routes(context: &Arc<Context>) -> Routes {
         .routes(routes!(groups::get_group_details, groups::delete_group))
         .routes(routes!(groups::reset_group_offsets))
         .routes(routes!(groups::delete_group_offsets))
-        .routes(routes!(client_metrics::list_client_metrics))
-        .routes(routes!(client_metrics::get_client_metrics))
-        .routes(routes!(acls::list_acls))
-        .routes(routes!(users::list_users))
-        .routes(routes!(users::set_user_password, users::delete_user))
-        .routes(routes!(quotas::list_quotas, quotas::alter_quotas));
+        .routes(routes!(clients::list_client_metrics))
+        .routes(routes!(clients::get_client_metrics))
+        .routes(routes!(access::list_acls))
+        .routes(routes!(access::list_users))
+        .routes(routes!(access::set_user_password, access::delete_user))
+        .routes(routes!(access::list_quotas, access::alter_quotas));
     let started = overview::Started(context.sessions.clock().monotonic());
     let overview = OpenApiRouter::new().routes(routes!(overview::get_overview)).with_state(started);
     let all = limit_reads(resources).merge(limit_reads(activity)).merge(overview);

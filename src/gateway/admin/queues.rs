@@ -19,8 +19,8 @@ use highwater_gateway_service::admin::page::{Page, Truncation};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::{Context, reply};
-use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
-use highwater_gateway_service::queue::{change, check_group_id};
+use highwater_gateway_service::queue::check_group_id;
+use highwater_gateway_service::queue::share_groups::{self, Queue, QueuePartition};
 use highwater_security::acl::Resource;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -132,7 +132,7 @@ pub(super) async fn list_queues(
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
     let matcher = page.matcher();
-    let mut queues = describe::list_where(&session, move |id| matcher.may_match(id)).await?;
+    let mut queues = share_groups::list_where(&session, move |id| matcher.may_match(id)).await?;
     let listed = off_thread(move || {
         let page = page.unlimited_by_default();
         let matcher = page.matcher();
@@ -172,7 +172,7 @@ pub(super) async fn get_queue(
     Query(page): Query<Page>,
     Query(truncation): Query<Truncation>,
 ) -> Result<Response, ApiError> {
-    let queue = describe::describe(&session, &group).await?;
+    let queue = share_groups::describe(&session, &group).await?;
     let authorized_operations =
         operation_names(session.authorized_operations(Resource::group(&group)));
     let details = off_thread(move || {
@@ -201,7 +201,7 @@ pub(super) async fn delete_queue(
     Path(group): Path<String>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, ApiError> {
-    change::delete(&session, &context.receivers, &group, query.topic.as_deref()).await?;
+    share_groups::delete(&session, &context.receivers, &group, query.topic.as_deref()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -249,7 +249,7 @@ pub(super) async fn reset_queue_offsets(
 ) -> Result<Response, ApiError> {
     let (scopes, target, mode) = request.into_parts()?;
     let receivers = &context.receivers;
-    let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
+    let partitions = share_groups::reset(&session, receivers, &group, scopes, target, mode).await?;
     reply::measured_json(&session, GroupResetResponse::new(mode, partitions, truncation)).await
 }
 

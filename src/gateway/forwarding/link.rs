@@ -26,8 +26,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 
 use super::preface::{self, Origin, Verdict};
-use crate::limits::{HEADER_BYTES_MAX, IDLE_PERIOD};
 use crate::tasks::Tasks;
+use crate::{HEADER_BYTES_MAX, IDLE_PERIOD};
 
 /// How long a request waits for its broker. It then gets 503.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);

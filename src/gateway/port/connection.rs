@@ -1,33 +1,37 @@
-//! Serves one connection.
+//! Serves one connection: that of a client, or a stream on which another broker forwards requests.
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use axum::http::{Uri, header};
 use highwater_broker::ConnectionVerdict;
+use highwater_broker::activity::{Protocol, TrackedConnection};
+use highwater_broker::peers::PeerStream;
 use highwater_broker::session::{Caller, Session};
 use highwater_gateway_service::http::{Connection, Context};
-use highwater_monitoring::connections::Peer;
+use highwater_monitoring::connections::{Connections, Peer};
 use highwater_observe::debug;
 use highwater_security::Principal;
+use highwater_types::BrokerId;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::counted::counted;
 use super::security;
-use crate::forwarding::preface::Origin;
+use crate::forwarding::preface::{self, Origin, Verdict};
 use crate::forwarding::{Forwarded, Link};
-use crate::limits::{HEADER_BYTES_MAX, IDLE_PERIOD};
 use crate::router::Services;
 use crate::tasks::Tasks;
+use crate::{HEADER_BYTES_MAX, IDLE_PERIOD};
 
 /// The limits of one HTTP/2 connection: its requests at a time, and the bytes that it may send
 /// before a handler reads them.
@@ -40,6 +44,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// When TCP starts to probe a silent client, whose streams would otherwise stay open.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
+
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What every connection needs.
 pub(super) struct Server {
@@ -54,7 +60,7 @@ pub(super) struct Server {
 }
 
 /// The other end of a connection.
-pub(super) enum Remote {
+enum Remote {
     Client,
     Broker,
 }
@@ -138,7 +144,7 @@ impl Server {
     }
 
     /// Serves the requests of one connection.
-    pub(super) async fn exchange(
+    async fn exchange(
         &self,
         stream: Box<dyn Stream>,
         origin: Origin,
@@ -196,6 +202,40 @@ impl Server {
         let drained = self.context.sessions.clock().timeout(DRAIN_TIMEOUT, serving).await;
         drained.unwrap_or(Ok(())).map_err(io::Error::other)
     }
+
+    /// Serves a stream that the broker `sender` has opened to this one.
+    pub(super) async fn receive(
+        self: Arc<Self>,
+        sender: BrokerId,
+        mut stream: PeerStream,
+        connections: Arc<Connections>,
+        tasks: Tasks,
+    ) {
+        let clock = self.context.sessions.clock();
+        let negotiated = clock.timeout(PREFACE_TIMEOUT, self.negotiate(&mut stream)).await;
+        let origin = match negotiated.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(Some(origin)) => origin,
+            Ok(None) => return,
+            Err(error) => return debug!(%error, %sender, "forwarded connection closed"),
+        };
+        let peer = connections.admit(origin.client);
+        let tasks = Tasks { close: peer.close.clone(), ..tasks };
+        tasks.clone().spawn(async move {
+            let served =
+                self.exchange(Box::new(stream), origin, &peer, tasks, Remote::Broker).await;
+            Self::close(&peer, served);
+        });
+    }
+
+    /// Returns `None` if there is no connection to serve.
+    async fn negotiate(&self, stream: &mut PeerStream) -> io::Result<Option<Origin>> {
+        let origin = preface::receive(stream).await?;
+        // Otherwise a client could choose the weaker of two ways to authenticate.
+        if origin.security != self.security {
+            return preface::respond(stream, Verdict::OtherSecurity).await.map(|()| None);
+        }
+        preface::respond(stream, Verdict::Accepted).await.map(|()| Some(origin))
+    }
 }
 
 /// Confluent's servers ignore a final slash, and many examples have one.
@@ -213,3 +253,65 @@ fn remove_final_slash(uri: &mut Uri) {
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Counts the bytes of a client's connection, for the list of connections and the history.
+///
+/// The connection is listed for as long as the returned stream exists.
+fn counted(stream: Box<dyn Stream>, session: &Session) -> Box<dyn Stream> {
+    match session.track_connection(Protocol::Http) {
+        Some(connection) => Box::new(Counted { stream, connection }),
+        None => stream,
+    }
+}
+
+struct Counted {
+    stream: Box<dyn Stream>,
+    connection: TrackedConnection,
+}
+
+impl AsyncRead for Counted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        self.connection.count_received(buffer.filled().len() - before);
+        read
+    }
+}
+
+impl AsyncWrite for Counted {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.connection.count_sent(bytes);
+        }
+        written
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

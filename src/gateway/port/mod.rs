@@ -1,11 +1,9 @@
 //! The port of the gateway: HTTP/1.1 and HTTP/2, with the security of one Kafka listener.
 //!
 //! Every broker of a cluster serves requests. Those for the services that keep state between
-//! requests go to the broker that has it, where `forwarded` receives them.
+//! requests go to the broker that has it, where `connection` receives them.
 
 mod connection;
-mod counted;
-mod forwarded;
 mod security;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -7,9 +7,9 @@ use std::fmt::{self, Write};
 
 use serde::de::IgnoredAny;
 
-use super::decimal::Decimal;
 use super::error::{InvalidRecord, InvalidSchema};
 use super::limits::{Exceeded, TreeSize, descend};
+use super::scalar::Decimal;
 
 pub(super) type Member<'a> = (Cow<'a, str>, Json<'a>);
 

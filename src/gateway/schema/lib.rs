@@ -8,19 +8,16 @@
 
 mod avro;
 mod compatibility;
-mod decimal;
 mod document;
 mod error;
 mod example;
 mod json;
 mod limits;
 mod logical;
-mod notation;
 pub mod payload;
 mod protobuf;
 mod records;
 mod scalar;
-mod source;
 #[cfg(test)]
 mod tests;
 mod varint;
@@ -29,18 +26,20 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
-pub(crate) use compatibility::Incompatibility;
-pub use compatibility::Strictness;
-pub use decimal::Decimal;
-pub use document::comparable_json;
-pub use error::{InvalidRecord, InvalidSchema};
-pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
-pub use logical::parse_instant;
-pub use notation::{LABEL_MARK, Labels, Notation, Style};
-pub use records::NotRendered;
-pub use source::Reference;
-use source::Texts;
+pub(crate) use self::compatibility::Incompatibility;
+pub use self::compatibility::Strictness;
+pub use self::document::comparable_json;
+pub use self::error::{InvalidRecord, InvalidSchema};
+use self::limits::check_name;
+pub use self::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+pub use self::logical::parse_instant;
+pub use self::records::NotRendered;
+pub use self::scalar::Decimal;
+
+/// Precedes the label of an Avro union with [`Labels::Marked`].
+pub const LABEL_MARK: char = '\0';
 
 /// A schema language: Confluent's `schemaType`.
 #[derive(
@@ -76,6 +75,35 @@ impl fmt::Display for Format {
     }
 }
 
+/// The two forms of JSON for the records of Avro and Protobuf.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notation {
+    /// Avro's JSON encoding, and Protobuf's JSON mapping.
+    Standard,
+    /// Decimals, dates and unions as people write them.
+    Readable,
+}
+
+/// How the names of the branches of Avro's unions are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Labels {
+    Plain,
+    /// For a filter, which must tell a label from the name of a field.
+    Marked,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Style {
+    pub notation: Notation,
+    pub labels: Labels,
+}
+
+impl From<Notation> for Style {
+    fn from(notation: Notation) -> Self {
+        Self { notation, labels: Labels::Plain }
+    }
+}
+
 /// A valid schema, with everything that it references.
 pub struct Schema {
     texts: Texts,
@@ -99,7 +127,7 @@ impl Schema {
         text: &str,
         references: &[Reference],
     ) -> Result<Schema, InvalidSchema> {
-        let source_bytes = source::check_sizes(text, references)?;
+        let source_bytes = check_sizes(text, references)?;
         let (model, texts) = contain_panic(InvalidSchema::new, || match format {
             Format::Avro => avro::parse(text, references).map(|(m, t)| (Model::Avro(m), t)),
             Format::Json => json::parse(text, references).map(|(m, t)| (Model::Json(m), t)),
@@ -108,8 +136,8 @@ impl Schema {
             }
         })?;
         // Either text may be stored, and must then parse again.
-        source::check_sizes(&texts.canonical, references)?;
-        source::check_sizes(&texts.normalized, references)?;
+        check_sizes(&texts.canonical, references)?;
+        check_sizes(&texts.normalized, references)?;
         Ok(Schema { texts, model, source_bytes })
     }
 
@@ -266,4 +294,36 @@ fn contain_panic<T, E>(
     work: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(error(PANICKED)))
+}
+
+/// A schema that another one uses.
+#[derive(Clone, Debug)]
+pub struct Reference {
+    /// Avro: the full name of the type. Protobuf: the import path. JSON Schema: the URI in `$ref`.
+    pub name: String,
+    pub text: Arc<str>,
+}
+
+struct Texts {
+    canonical: String,
+    normalized: String,
+}
+
+/// Returns the size of all texts together.
+fn check_sizes(text: &str, references: &[Reference]) -> Result<usize, InvalidSchema> {
+    let exceeds = |what: &str, limit: usize| {
+        Err(InvalidSchema::new(format_args!("{what} exceeds the limit of {limit}")))
+    };
+    if references.len() > REFERENCES_MAX {
+        return exceeds("the number of references", REFERENCES_MAX);
+    }
+    references.iter().try_for_each(|reference| check_name(&reference.name))?;
+    let sizes = || references.iter().map(|reference| reference.text.len()).chain([text.len()]);
+    if sizes().any(|size| size > SCHEMA_BYTES_MAX) {
+        return exceeds("the schema's size in bytes", SCHEMA_BYTES_MAX);
+    }
+    match sizes().sum() {
+        total @ ..=TOTAL_BYTES_MAX => Ok(total),
+        _ => exceeds("the size in bytes of the schema and its references", TOTAL_BYTES_MAX),
+    }
 }

@@ -17,7 +17,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use utoipa::ToSchema;
 
 use crate::admin::groups::{self, GroupListing};
-use crate::queue::describe;
+use crate::queue::share_groups;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -157,7 +157,7 @@ async fn measure(session: &Session, time_ms: i64) -> Vec<Measured> {
             point: point(total, None),
         });
     }
-    for queue in describe::list(session).await.unwrap_or_default() {
+    for queue in share_groups::list(session).await.unwrap_or_default() {
         let in_flight = queue.partitions.iter().map(|partition| partition.in_flight).sum();
         let point = point(queue.lag(), Some(in_flight));
         measured.push(Measured { topics: queue.topics(), group: queue.group, point });

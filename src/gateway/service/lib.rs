@@ -19,7 +19,6 @@ pub mod schedules;
 pub mod search;
 pub mod streams;
 pub mod tail;
-pub(crate) mod tasks;
 pub mod transactions;
 
 use std::sync::LazyLock;
@@ -28,11 +27,13 @@ use std::time::Duration;
 use highwater_broker::off_thread;
 use highwater_broker::session::{ApiRights, MetadataView, Session, TopicRef};
 use highwater_coordinator::groups::Client;
+use highwater_env as env;
 use highwater_env::{BytePermit, Pool};
 use highwater_metadata::Topic;
 use highwater_security::Principal;
 use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::PartitionIndex;
+use tokio::sync::watch;
 
 use self::error::ApiError;
 
@@ -105,4 +106,31 @@ pub async fn reserve(session: &Session, pool: Pool, bytes: usize) -> Result<Byte
         );
         ApiError::new(413, message)
     })
+}
+
+/// The background tasks of the gateway, for which its shutdown waits.
+///
+/// Spawns tasks that end by themselves once the gateway is stopping. Clones share the tasks.
+#[derive(Clone, Debug)]
+pub struct BackgroundTasks(watch::Sender<()>);
+
+impl Default for BackgroundTasks {
+    fn default() -> Self {
+        Self(watch::Sender::new(()))
+    }
+}
+
+impl BackgroundTasks {
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let alive = self.0.subscribe();
+        drop(env::spawn(async move {
+            task.await;
+            drop(alive);
+        }));
+    }
+
+    /// Completes when no task is running.
+    pub async fn ended(&self) {
+        self.0.closed().await;
+    }
 }

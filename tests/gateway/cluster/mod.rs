@@ -5,9 +5,9 @@ mod access;
 mod admin;
 mod failures;
 mod groups;
+mod preface;
 mod records;
 mod serving;
-mod preface;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

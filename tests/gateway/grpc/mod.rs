@@ -2,11 +2,11 @@
 //! with real clients.
 
 pub(crate) mod call;
+mod generate;
 mod limits;
+mod parsers;
 mod rights;
 mod streams;
-mod generate;
-mod parsers;
 
 use serde_json::{Value, json};
 

@@ -2,6 +2,7 @@
 //! with the error codes of 7.9.
 
 mod api;
+mod caches;
 mod commands;
 mod contexts;
 mod contracts;
@@ -12,13 +13,12 @@ mod references;
 mod reloads;
 mod rights;
 mod shared_ids;
+mod state;
 pub(crate) mod store;
 mod takeover;
 pub(crate) mod texts;
 mod validation;
 mod values;
-mod caches;
-mod state;
 
 use std::time::Duration;
 

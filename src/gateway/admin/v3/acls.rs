@@ -3,13 +3,12 @@
 use axum::extract::RawQuery;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use highwater_gateway_rest::v3::request::{Body, Failure, Reply};
 use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList};
+use highwater_gateway_rest::v3::{Body, Failure, Reply};
 use highwater_gateway_service::admin::acls::{self, AclBinding, AclSelector};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Query;
-use highwater_gateway_service::http::links::Encoded;
-use highwater_gateway_service::http::reply;
+use highwater_gateway_service::http::reply::{self, Encoded};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -4,16 +4,16 @@
 use axum::http::StatusCode;
 use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source, table};
-use highwater_gateway_rest::v3::request::{Body, Failure, Reply, not_found};
 use highwater_gateway_rest::v3::resource::{Cluster, Resource, ResourceList, one};
+use highwater_gateway_rest::v3::{Body, Failure, Reply, not_found};
 use highwater_gateway_service::admin::configs::{self, ConfigOwner, source_name};
 use highwater_gateway_service::admin::topics::TopicSummary;
-use highwater_gateway_service::admin::{cluster, mode};
+use highwater_gateway_service::admin::{describe_cluster, mode};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::Routes;
 use highwater_gateway_service::http::description::operations;
 use highwater_gateway_service::http::extract::Path;
-use highwater_gateway_service::http::links::Encoded;
+use highwater_gateway_service::http::reply::Encoded;
 use highwater_security::acl::{self, Operation};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
@@ -232,7 +232,7 @@ async fn v3_list_all_topic_configs(cluster: Cluster) -> Reply {
     responses((status = 200, description = "The configs", body = ResourceList<ConfigData>)))]
 async fn v3_list_all_broker_configs(cluster: Cluster) -> Reply {
     let mut all = Vec::new();
-    for broker in cluster::describe(&cluster.session).brokers {
+    for broker in describe_cluster(&cluster.session).brokers {
         let owner = ConfigOwner::Broker(broker.id);
         let configs = configs::describe_any(&cluster.session, &owner).await?;
         all.extend(configs.into_iter().map(|config| (owner.clone(), config)));

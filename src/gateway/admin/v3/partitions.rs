@@ -1,10 +1,8 @@
 //! Partitions, their offsets and their replicas. A reassignment is never in progress.
 
 use highwater_broker::OffsetQuery;
-use highwater_gateway_rest::v3::request::{
-    BrokerPath, Failure, PartitionPath, Reply, TopicPath, not_found,
-};
 use highwater_gateway_rest::v3::resource::{Cluster, Relationship, Resource, ResourceList, one};
+use highwater_gateway_rest::v3::{BrokerPath, Failure, PartitionPath, Reply, TopicPath, not_found};
 use highwater_gateway_service::admin::offsets;
 use highwater_gateway_service::admin::topics::{self, PartitionDescription};
 use highwater_gateway_service::error::ApiError;
@@ -14,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::clusters::find_broker;
+use super::find_broker;
 
 pub(super) fn routes() -> Routes {
     Routes::new()

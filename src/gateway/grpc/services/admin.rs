@@ -6,7 +6,7 @@ use highwater_broker::OffsetQuery;
 use highwater_broker::topics::TopicSpec;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::topics::{self, TopicSummary};
-use highwater_gateway_service::admin::{cluster, mode, offsets};
+use highwater_gateway_service::admin::{describe_cluster, mode, offsets};
 use highwater_gateway_service::error::ApiError;
 use highwater_types::PartitionIndex;
 use tonic::{Request, Status};
@@ -25,7 +25,7 @@ impl Admin for Services {
         request: Request<Encoded<DescribeClusterRequest>>,
     ) -> Reply<DescribeClusterResponse> {
         let (call, _) = Call::unary(request).await?;
-        let cluster = cluster::describe(&call.session);
+        let cluster = describe_cluster(&call.session);
         let brokers = cluster.brokers.into_iter();
         let brokers = brokers.map(|broker| Broker {
             id: broker.id,

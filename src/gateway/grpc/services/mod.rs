@@ -8,10 +8,8 @@ mod convert;
 mod dead_letters;
 mod flow;
 mod groups;
-mod membership;
 mod producer;
 mod queues;
-mod receiving;
 mod schedules;
 mod transactions;
 

@@ -5,13 +5,11 @@
 //! they exist.
 
 mod call;
-mod codec;
 mod decode;
 mod dispatch;
 mod first_message;
 mod inbound;
 mod outbound;
-mod records;
 
 use std::sync::{Arc, OnceLock};
 
@@ -31,15 +29,13 @@ use highwater_monitoring::connections::Peer;
 use tokio::sync::oneshot;
 
 pub(super) use self::call::{Call, Inbox, Outbox, Reply, StreamReply};
-pub(super) use self::codec::Encoded;
-pub use self::decode::EXPANSION_MAX;
+pub use self::decode::{EXPANSION_MAX, EncodedRecords, Outline};
 pub(super) use self::decode::{WithRecords, decode_with_records};
-pub(super) use self::dispatch::{Method, Service, serve_stream, serve_unary};
+pub(super) use self::dispatch::{Encoded, Method, Service, serve_stream, serve_unary};
 pub use self::first_message::{CallKind, FirstMessage, read_group};
 pub use self::inbound::Framing;
 use self::inbound::Inbound;
 use self::outbound::{Outbound, Progress};
-pub use self::records::{EncodedRecords, Outline};
 
 /// The compression flag and the length in front of each message.
 const PREFIX_BYTES: usize = 5;

@@ -9,9 +9,8 @@ use highwater_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Access;
-use super::paths::{SubjectPath, VersionPath};
 use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set};
+use super::{Access, SubjectPath, VersionPath};
 use crate::candidate::Submission;
 use crate::store::model::SchemaVersion;
 use crate::{errors, rights};

@@ -14,9 +14,8 @@ use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
 
-use super::Access;
-use super::paths::ContextPath;
 use super::shapes::{PageQuery, V1, reply_with_names};
+use super::{Access, ContextPath};
 use crate::queries::View;
 use crate::store::names::{DEFAULT_CONTEXT, context_name};
 use crate::{changes, rights};

@@ -1,14 +1,14 @@
 //! The REST API of Confluent's schema registry, as of its release 8.3. Where the error codes of
 //! 7.9 differ, it has those.
+//!
+//! Every route also exists below `/contexts/{context}`, where the names in its path are in that
+//! context unless they have their own.
 
-mod associations;
 mod compatibility;
 mod config;
-mod config_update;
 mod contexts;
 mod listing;
 mod mode;
-mod paths;
 mod schemas;
 mod shapes;
 mod subjects;
@@ -27,15 +27,19 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::compute;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::description::{describe, with_media_types};
-use highwater_gateway_service::http::extract::{self, negotiate};
+use highwater_gateway_service::http::extract::{self, Path, negotiate};
 use highwater_gateway_service::http::{Routes, reply};
+use highwater_log::RecordPart;
+use serde::Deserialize;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::shapes::V1;
-use super::errors;
 use super::store::Registry;
+use super::{errors, rights};
 use crate::queries::View;
+use crate::store::names::{self, DEFAULT_CONTEXT};
 
 /// The registry, and the session of the request.
 #[derive(Clone)]
@@ -84,7 +88,7 @@ fn routes_of_context() -> OpenApiRouter<Arc<Registry>> {
         .merge(config::routes())
         .merge(mode::routes())
         .route("/subjects/{subject}/versions/{version}/tags", refuse_tags)
-        .route("/associations/resources/{namespace}/{name}", get(associations::refuse_associations))
+        .route("/associations/resources/{namespace}/{name}", get(refuse_associations))
 }
 
 /// Gives every response, including errors, the type that the client accepts.
@@ -139,4 +143,117 @@ impl FromRequestParts<Arc<Registry>> for Access {
             session: extract::from_middleware(&parts.extensions)?,
         })
     }
+}
+
+#[derive(Debug, Deserialize)]
+struct ResourcePath {
+    name: String,
+}
+
+/// Associations are not supported. Serializers take 404 to mean that a topic has none, and then use
+/// another subject.
+async fn refuse_associations(
+    access: Access,
+    Path(ResourcePath { name }): Path<ResourcePath>,
+) -> ApiError {
+    let is_stored = access.query(|view| Ok(view.state.has_association(&name)));
+    match is_stored.await {
+        Ok(true) if rights::may_read(&access.session, &RecordPart::Value.subject_of(&name)) => {
+            errors::unsupported(&format!("associations, and _schemas has one for '{name}'"))
+        }
+        Ok(_) => ApiError::new(404, format_args!("'{name}' has no association")),
+        Err(error) => error,
+    }
+}
+
+#[derive(Debug, Deserialize)]
+struct ContextPath {
+    context: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct IdPath {
+    context: Option<String>,
+    id: i32,
+}
+
+#[derive(Debug, Deserialize)]
+struct GuidPath {
+    context: Option<String>,
+    guid: String,
+}
+
+/// The parameters that a route lacks are `None`.
+#[derive(Debug, Deserialize)]
+struct SubjectPath {
+    context: Option<String>,
+    subject: Option<String>,
+    version: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[expect(dead_code, reason = "it only describes the parameters that `SubjectPath` reads")]
+struct VersionPath {
+    subject: String,
+    /// A number, or `latest` or -1
+    version: String,
+}
+
+impl ContextPath {
+    /// Returns `None` outside of `/contexts`.
+    fn context(&self) -> Result<Option<String>, ApiError> {
+        self.context.as_deref().map(parse_context).transpose()
+    }
+}
+
+impl GuidPath {
+    fn context(&self) -> Result<String, ApiError> {
+        scope(self.context.as_deref(), None)
+    }
+}
+
+impl IdPath {
+    fn scope(&self, name: Option<&str>) -> Result<String, ApiError> {
+        scope(self.context.as_deref(), name)
+    }
+}
+
+impl SubjectPath {
+    /// Returns `None` outside of `/contexts`.
+    fn context(&self) -> Result<Option<String>, ApiError> {
+        self.context.as_deref().map(parse_context).transpose()
+    }
+
+    /// The owner of a config or a mode: the subject, or without one the context.
+    fn scope(&self) -> Result<String, ApiError> {
+        scope(self.context.as_deref(), self.subject.as_deref())
+    }
+
+    /// Follows an alias.
+    async fn subject(&self, access: &Access) -> Result<String, ApiError> {
+        access.registry.subject(&access.session, &self.scope()?).await
+    }
+
+    /// Returns `None` for the latest version.
+    fn version(&self) -> Result<Option<i32>, ApiError> {
+        let text = self.version.as_deref().unwrap_or_default();
+        match text.parse() {
+            _ if text.eq_ignore_ascii_case("latest") => Ok(None),
+            Ok(-1) => Ok(None),
+            Ok(version @ 1..) => Ok(Some(version)),
+            _ => Err(errors::invalid_version(text)),
+        }
+    }
+}
+
+fn scope(context: Option<&str>, name: Option<&str>) -> Result<String, ApiError> {
+    let context = context.map(parse_context).transpose()?;
+    Ok(names::qualify(context.as_deref().unwrap_or(DEFAULT_CONTEXT), name.unwrap_or_default()))
+}
+
+fn parse_context(name: &str) -> Result<String, ApiError> {
+    let invalid =
+        || ApiError::new(400, format_args!("Context name '{name}' cannot contain a colon"));
+    names::parse_context(name).ok_or_else(invalid)
 }

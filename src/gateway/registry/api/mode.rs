@@ -12,9 +12,8 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::Access;
-use super::paths::SubjectPath;
 use super::shapes::{DefaultQuery, Flag, V1, is_set, parse_name};
+use super::{Access, SubjectPath};
 use crate::changes::{self, Existing};
 use crate::queries::check_new_name;
 use crate::store::Registry;

@@ -12,13 +12,12 @@ use highwater_log::{Guid, Route, SchemaId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::Access;
 use super::listing::{self, Aliases};
-use super::paths::{ContextPath, GuidPath, IdPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, ITEM_BYTES, PageQuery, PrefixQuery, RegisteredSchema,
     UnusableQuery, V1, is_set, reply_with_names,
 };
+use super::{Access, ContextPath, GuidPath, IdPath};
 use crate::queries::{Deleted, View};
 use crate::resolve::IdLookup;
 use crate::store::model::SchemaVersion;

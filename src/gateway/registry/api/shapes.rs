@@ -15,8 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use super::Access;
-use super::paths::ContextPath;
+use super::{Access, ContextPath};
 use crate::candidate::Submission;
 use crate::errors;
 use crate::queries::{Deleted, Prefix};

@@ -11,12 +11,11 @@ use highwater_security::acl::Operation;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::Access;
-use super::paths::{ContextPath, SubjectPath, VersionPath};
 use super::shapes::{
     DeletedQuery, Flag, FormatQuery, NormalizeQuery, PageQuery, PrefixQuery, RegisteredSchema,
     SchemaRequest, UnusableQuery, V1, is_set, reply_with_names, reply_with_numbers, without_text,
 };
+use super::{Access, ContextPath, SubjectPath, VersionPath};
 use crate::candidate::Purpose;
 use crate::changes::{self, Deletion};
 use crate::queries::{Deleted, View};

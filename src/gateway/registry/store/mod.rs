@@ -7,38 +7,29 @@
 //! In a cluster, the controller leads the topic and is its only writer. Another broker does not
 //! know the end of the log, so each of its requests waits for a read that has begun after it.
 //!
-//! - `names`, `model`, `contract`, `guid`, `settings`: the stored values. `record` encodes them.
-//! - `state`, `ids`: the indexes. `new_ids`: the id to issue next. `losses`: the offsets whose
-//!   records are lost. `doubts`: what must not be served because of them.
+//! - `names`, `model`, `contract`, `settings`: the stored values. `record` encodes them.
+//! - `state`, `ids`: the indexes. `doubts`: the offsets whose records are lost, and what must not
+//!   be served because of them.
 //! - `reader`, `writer`: the two directions. `reload` starts over if the state is stale.
-//! - `topic`: the metadata of the topic.
-//! - `text_cache`, `read_back`: the texts of schemas, which the state leaves in the topic. `repair`
-//!   writes a lost one again.
+//! - `texts`: the texts of schemas, which the state leaves in the topic.
 //! - `parser`, `cache`: resolve references, and parse and keep schemas. `likeness` compares them.
 //! - `health`: the capacity, and what cannot be served.
 
-mod audit;
 mod cache;
 pub(super) mod contract;
 mod doubts;
-mod guid;
 mod health;
 mod ids;
 pub(super) mod likeness;
-mod losses;
 pub mod model;
 pub mod names;
-mod new_ids;
 mod parser;
-mod read_back;
 mod reader;
 pub mod record;
 mod reload;
-mod repair;
 pub(super) mod settings;
 pub mod state;
-mod text_cache;
-mod topic;
+mod texts;
 mod unusable;
 mod writer;
 
@@ -51,7 +42,8 @@ use highwater_broker::session::{
     RegistrySettings, SCHEMAS_TOPIC, SchemaIds, Session, SessionFactory,
 };
 use highwater_broker::{BoxFuture, off_thread};
-use highwater_env::{self as env, IoRuntime, Pool, Shutdown};
+use highwater_env as env;
+use highwater_env::{IoRuntime, Pool, Shutdown};
 use highwater_gateway_service::http::Context;
 use highwater_log::SchemaId;
 use highwater_observe::warn;
@@ -62,10 +54,10 @@ pub use self::cache::{Cache, ParsedSchema, Retention};
 pub use self::health::Inspection;
 use self::health::LostSchemas;
 pub(super) use self::parser::ParseError;
-pub(super) use self::read_back::TextError;
 use self::reader::{Progress, Reader};
 use self::state::State;
-pub use self::text_cache::TextCache;
+pub use self::texts::TextCache;
+pub(super) use self::texts::TextError;
 
 pub(super) const TOPIC: &str = SCHEMAS_TOPIC;
 

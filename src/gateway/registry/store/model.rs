@@ -1,18 +1,23 @@
-//! The schemas that the registry stores.
+//! The schemas that the registry stores, with their digests and GUIDs.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use highwater_gateway_schema::{Format, Schema};
 use highwater_gateway_service::http::quoted;
 use highwater_log::Guid;
 use highwater_types::{Offset, Timestamp};
+use md5::{Digest as _, Md5};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::contract::{Contract, StoredContract};
+use super::contract::{Contract, Metadata, Rule, RuleSet, StoredContract};
 use super::likeness::Spellings;
-use super::{guid, names};
+use super::names;
+
+/// Precedes a part of the contract, and marks a disabled rule.
+const PRESENT: [u8; 1] = [1];
 
 pub type Digest = [u8; 32];
 
@@ -83,7 +88,7 @@ impl Definition {
             format,
             text: Text::Held(text.into()),
             digest: content_digest(format, text, &references, &contract),
-            guid: guid::derive(text, &references, &contract),
+            guid: derive_guid(text, &references, &contract),
             has_stored_guid: false,
             is_unusable: false,
             references,
@@ -104,7 +109,7 @@ impl Definition {
 
     /// The GUID of the held text with `contract`, including the empty parts of that.
     pub(crate) fn guid_with(&self, contract: &Contract) -> Guid {
-        guid::derive_with(self.held_text(), &self.references, contract)
+        derive_guid_with(self.held_text(), &self.references, contract)
     }
 
     /// Whether `text` is its text, which need not be read for that.
@@ -184,4 +189,98 @@ pub fn digest_of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
         context.update(part);
     }
     context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// The GUID of a schema. It is not stored, and records name it, so it must be the one that
+/// Confluent's registry derives: the MD5 of the text, the references and the contract, without any
+/// separators.
+fn derive_guid(text: &str, references: &[SchemaReference], contract: &StoredContract) -> Guid {
+    if let Ok(contract) = contract.parse() {
+        return derive_guid_with(text, references, &contract);
+    }
+    // The GUID of another schema would be worse than one that no record has.
+    let mut hash = Hash::of_schema(text, references);
+    contract.texts().into_iter().for_each(|text| hash.text(text));
+    Guid(hash.0.finalize().into())
+}
+
+fn derive_guid_with(text: &str, references: &[SchemaReference], contract: &Contract) -> Guid {
+    let mut hash = Hash::of_schema(text, references);
+    contract.metadata.iter().for_each(|metadata| hash.metadata(metadata));
+    contract.rule_set.iter().for_each(|rules| hash.rule_set(rules));
+    Guid(hash.0.finalize().into())
+}
+
+struct Hash(Md5);
+
+impl Hash {
+    fn of_schema(text: &str, references: &[SchemaReference]) -> Self {
+        let mut hash = Self(Md5::new());
+        hash.text(text);
+        for SchemaReference { name, subject, version } in references {
+            hash.text(name);
+            hash.text(subject);
+            hash.0.update(version.to_be_bytes());
+        }
+        hash
+    }
+
+    fn metadata(&mut self, Metadata { tags, properties, sensitive }: &Metadata) {
+        self.0.update(PRESENT);
+        for path in in_java_order(tags.keys()) {
+            self.text(path);
+            self.set(&tags[path]);
+        }
+        self.map(properties);
+        self.set(sensitive);
+    }
+
+    fn rule_set(&mut self, rules: &RuleSet) {
+        self.0.update(PRESENT);
+        rules.rules().for_each(|rule| self.rule(rule));
+        self.variant(rules.enable_at);
+    }
+
+    fn rule(&mut self, rule: &Rule) {
+        self.text(&rule.name);
+        self.text(&rule.doc);
+        self.variant(rule.kind);
+        self.variant(rule.mode);
+        self.text(&rule.r#type);
+        self.set(&rule.tags);
+        self.map(&rule.params);
+        self.text(&rule.expr);
+        self.text(&rule.on_success);
+        self.text(&rule.on_failure);
+        if rule.disabled {
+            self.0.update(PRESENT);
+        }
+    }
+
+    fn map(&mut self, entries: &BTreeMap<String, String>) {
+        for key in in_java_order(entries.keys()) {
+            self.text(key);
+            self.text(&entries[key]);
+        }
+    }
+
+    fn set<'a>(&mut self, items: impl IntoIterator<Item = &'a String>) {
+        in_java_order(items).into_iter().for_each(|item| self.text(item));
+    }
+
+    /// Adds the name of an enum's variant, or nothing for `None`.
+    fn variant(&mut self, variant: impl Serialize) {
+        self.text(serde_json::json!(variant).as_str().unwrap_or_default());
+    }
+
+    fn text(&mut self, text: &str) {
+        self.0.update(text);
+    }
+}
+
+/// Java compares strings by their UTF-16 code units.
+fn in_java_order<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<&'a String> {
+    let mut sorted = Vec::from_iter(texts);
+    sorted.sort_by(|a, b| a.encode_utf16().cmp(b.encode_utf16()));
+    sorted
 }

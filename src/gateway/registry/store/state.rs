@@ -9,12 +9,10 @@ use std::sync::Arc;
 use highwater_log::{Guid, SchemaId};
 use highwater_types::Offset;
 
-use super::doubts::Confirmation;
-use super::ids::{ENTRY_BYTES, Ids};
-use super::losses::Losses;
+use super::doubts::{Confirmation, Losses};
+use super::ids::{ENTRY_BYTES, Ids, SharedSkip};
 use super::model::{Definition, Digest, SchemaVersion};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
-use super::new_ids::SharedSkip;
 use super::record::Record;
 use super::settings::{Config, Settings};
 

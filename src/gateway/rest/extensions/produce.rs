@@ -22,7 +22,7 @@ use highwater_types::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::browse::Browser;
+use super::Browser;
 use super::read::timestamp;
 
 /// Confluent's code for a subject that does not exist.

@@ -16,8 +16,8 @@ use highwater_types::Offset;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::browse::{Browse, BrowseQuery, Browser, CommonQuery};
 use super::read::timestamp;
+use super::{Browse, BrowseQuery, Browser, CommonQuery};
 use crate::renderer::ViewQuery;
 use crate::shown::{Presenter, ShownRecord, SkippedOffsets, View};
 

@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::IntoParams;
 
-use super::browse::{Browse, BrowseQuery, Browser, CommonQuery};
 use super::read::parse_start;
+use super::{Browse, BrowseQuery, Browser, CommonQuery};
 use crate::renderer::ViewQuery;
 use crate::shown::{Presenter, SkippedOffsets, View};
 

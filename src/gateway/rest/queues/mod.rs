@@ -2,7 +2,6 @@
 
 mod dead_letters;
 mod receive;
-mod schedule_bodies;
 mod schedules;
 
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use axum::response::Response;
 use highwater_broker::OffsetQuery;
 use highwater_broker::session::Session;
 use highwater_broker::topics::is_internal;
-use highwater_gateway_service::admin::cluster;
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
+use highwater_gateway_service::admin::describe_cluster;
 use highwater_gateway_service::admin::topics::{self, PartitionDescription};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::Path;
@@ -20,7 +20,7 @@ use highwater_types::PartitionIndex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::format::response_type;
+use super::response_type;
 
 /// The approximate size of a [`PartitionMetadata`] as JSON.
 const PARTITION_BYTES: usize = 96;
@@ -67,7 +67,7 @@ pub(super) async fn list_broker_ids(
     Extension(session): Extension<Session>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let brokers = cluster::describe(&session).brokers.iter().map(|broker| broker.id).collect();
+    let brokers = describe_cluster(&session).brokers.iter().map(|broker| broker.id).collect();
     Ok(reply::json(response_type(&headers)?, &BrokerIds { brokers }))
 }
 

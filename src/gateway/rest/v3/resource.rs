@@ -9,12 +9,11 @@ use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use highwater_broker::session::Session;
 use highwater_gateway_service::http::extract::{Path, from_middleware};
-use highwater_gateway_service::http::links::{Encoded, RootUrl};
-use highwater_gateway_service::http::reply;
+use highwater_gateway_service::http::reply::{self, Encoded, RootUrl};
 use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
-use super::request::{Failure, Reply, not_found};
+use super::{Failure, Reply, not_found};
 
 /// The cluster in the path of a request, which must be this one, as the caller sees it.
 #[derive(Clone, Debug)]

@@ -3,15 +3,14 @@
 
 use std::fmt;
 
-use super::super::document::Json;
-use super::super::error::InvalidRecord;
-use super::super::logical::scaled::{self, Bounds};
-use super::super::logical::{self, Temporal, Unit};
-use super::super::scalar::quote;
-use super::super::varint::{
-    read_bytes, read_int, read_slice, read_zigzag, write_bytes, write_zigzag,
-};
 use super::model::Type;
+use crate::document::Json;
+use crate::error::InvalidRecord;
+use crate::logical::{
+    self, Bounds, Temporal, UNSCALED_BYTES_MAX, Unit, parse_decimal, show_decimal,
+};
+use crate::scalar::quote;
+use crate::varint::{read_bytes, read_int, read_slice, read_zigzag, write_bytes, write_zigzag};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logical {
@@ -40,7 +39,9 @@ impl Logical {
             ("decimal" | logical::CONNECT_DECIMAL, Type::Bytes) => {
                 decimal(json, None).or_else(|| connect_decimal(json))
             }
-            ("decimal", Type::Fixed(_, size @ 1..=scaled::BYTES_MAX)) => decimal(json, Some(*size)),
+            ("decimal", Type::Fixed(_, size @ 1..=UNSCALED_BYTES_MAX)) => {
+                decimal(json, Some(*size))
+            }
             ("big-decimal", Type::Bytes) => Some(Self::BigDecimal),
             ("uuid" | logical::DEBEZIUM_UUID, Type::String) => Some(Self::TextUuid),
             (logical::ZONED_TIMESTAMP, Type::String) => Some(Self::ZonedTimestamp),
@@ -78,17 +79,17 @@ impl Logical {
             }
             Self::Temporal(temporal) => Ok(quote(&temporal.show(read_zigzag(input)?))),
             Self::Decimal { scale, size: Some(size), .. } => {
-                scaled::show(read_slice(input, size)?, scale)
+                show_decimal(read_slice(input, size)?, scale)
             }
-            Self::Decimal { scale, .. } => scaled::show(read_bytes(input)?, scale),
+            Self::Decimal { scale, .. } => show_decimal(read_bytes(input)?, scale),
             Self::BigDecimal => {
                 let mut inner = read_bytes(input)?;
                 let unscaled = read_bytes(&mut inner)?;
-                scaled::show(unscaled, read_int(&mut inner)?)
+                show_decimal(unscaled, read_int(&mut inner)?)
             }
             Self::VariableScaleDecimal => {
                 let scale = read_int(input)?;
-                scaled::show(read_bytes(input)?, scale)
+                show_decimal(read_bytes(input)?, scale)
             }
             Self::TextUuid | Self::ZonedTimestamp => {
                 Ok(quote(&String::from_utf8_lossy(read_bytes(input)?)))
@@ -104,7 +105,7 @@ impl Logical {
             Self::Temporal(temporal) => write_zigzag(temporal.parse(json)?, output),
             Self::Decimal { scale, precision, size } => {
                 let bounds = Bounds { scale: Some(scale), precision: Some(precision) };
-                let decimal = scaled::parse(json, bounds)?;
+                let decimal = parse_decimal(json, bounds)?;
                 match size {
                     None => write_bytes(&decimal.unscaled, output),
                     Some(size) => output.extend(decimal.padded(size).ok_or_else(|| {
@@ -113,14 +114,14 @@ impl Logical {
                 }
             }
             Self::BigDecimal => {
-                let decimal = scaled::parse(json, Bounds::default())?;
+                let decimal = parse_decimal(json, Bounds::default())?;
                 let mut inner = Vec::new();
                 write_bytes(&decimal.unscaled, &mut inner);
                 write_zigzag(decimal.scale.into(), &mut inner);
                 write_bytes(&inner, output);
             }
             Self::VariableScaleDecimal => {
-                let decimal = scaled::parse(json, Bounds::default())?;
+                let decimal = parse_decimal(json, Bounds::default())?;
                 write_zigzag(decimal.scale.into(), output);
                 write_bytes(&decimal.unscaled, output);
             }

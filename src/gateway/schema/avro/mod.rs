@@ -5,7 +5,6 @@
 //! (docs/internals/decisions/23-schema-libraries.md).
 
 mod branch;
-mod comments;
 mod compatibility;
 mod decode;
 mod encode;

@@ -1,12 +1,8 @@
 //! Builds the model from a schema's JSON. Namespaces and default values are left to `strict`.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use super::super::document::Json;
-use super::super::error::InvalidSchema;
-use super::super::limits::{SCHEMA_BYTES_MAX, TreeSize, check_name};
-use super::super::source::{Reference, Texts};
-use super::comments::blank_comments;
 use super::encode::simple_default;
 use super::logical::Logical;
 use super::model::{
@@ -14,6 +10,10 @@ use super::model::{
 };
 use super::print::{Form, print, print_inlined};
 use super::strict::{self, FieldDefault};
+use crate::document::{Json, quoted_len};
+use crate::error::InvalidSchema;
+use crate::limits::{SCHEMA_BYTES_MAX, TreeSize, check_name};
+use crate::{Reference, Texts};
 
 /// Uses of a type's name, and aliases. Each keeps a copy of its namespace.
 const NAMES_MAX: usize = 100_000;
@@ -300,4 +300,32 @@ fn strings<'j>(json: &'j Json<'j>, key: &str) -> Result<Vec<&'j str>, InvalidSch
 
 fn invalid<T>(cause: impl std::fmt::Display) -> Result<T, InvalidSchema> {
     Err(InvalidSchema::new(cause))
+}
+
+/// Avro's Java parser allows `//` and `/* */` comments in the JSON of a schema.
+///
+/// Replaces comments by spaces, so that an error keeps its line and column. An unterminated one
+/// stays, for the JSON parser to refuse.
+fn blank_comments(text: &str) -> Cow<'_, str> {
+    let mut blanked = Cow::Borrowed(text);
+    let mut position = 0;
+    while let Some(distance) = text[position..].find(['"', '/']) {
+        let start = position + distance;
+        let rest = &text[start..];
+        let comment_len = match rest.as_bytes() {
+            [b'"', ..] => {
+                position = start + quoted_len(rest);
+                continue;
+            }
+            [b'/', b'/', ..] => rest.find(['\n', '\r']).or(Some(rest.len())),
+            [b'/', b'*', ..] => rest[2..].find("*/").map(|len| len + 4),
+            _ => None,
+        };
+        let Some(len) = comment_len else { break };
+        position = start + len;
+        let spaces: String =
+            rest[..len].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect();
+        blanked.to_mut().replace_range(start..position, &spaces);
+    }
+    blanked
 }

@@ -1,17 +1,34 @@
-//! Checks a value against the keywords that have no subschemas. `parse` has checked their form.
+//! Checks a value against the keywords that have no subschemas. `parse` has checked their form, and
+//! boon checks `format`.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
-use serde_json::Value;
+use boon::{Compiler, Draft, SchemaIndex, Schemas};
+use serde_json::{Value, json};
 
-use super::super::decimal::Decimal;
-use super::super::document::{Json, Member, with_plain_numbers};
-use super::super::error::InvalidRecord;
-use super::failure::{Outcome, Work, mismatch};
-use super::formats;
-use super::graph::{Node, Type};
-use super::literals::compare;
+use super::graph::{Node, Type, compare_literals};
+use super::validator::{Outcome, Work, mismatch};
+use crate::document::{Json, Member, with_plain_numbers};
+use crate::error::InvalidRecord;
+use crate::scalar::Decimal;
+
+/// The formats that Confluent validates, except `regex`, which takes quadratic time in boon.
+pub(super) const FORMATS: [&str; 12] = [
+    "date-time",
+    "date",
+    "time",
+    "email",
+    "hostname",
+    "ipv4",
+    "ipv6",
+    "uri",
+    "uri-reference",
+    "uri-template",
+    "json-pointer",
+    "relative-json-pointer",
+];
 
 pub(super) fn check<'a>(node: &'a Node, value: &'a Json<'a>, work: &mut Work) -> Outcome<'a> {
     if let Json::Number(digits) = value {
@@ -95,7 +112,8 @@ fn check_bound<'a>(keyword: &str, bound: &'a Json<'a>, digits: &'a str) -> Outco
         "exclusiveMaximum" => (Ordering::is_lt, "<"),
         _ => return Ok(()),
     };
-    if bound.as_number_or_str().and_then(|bound| compare(digits, bound)).is_some_and(holds) {
+    if bound.as_number_or_str().and_then(|bound| compare_literals(digits, bound)).is_some_and(holds)
+    {
         return Ok(());
     }
     mismatch(move || format!("must be {relation}{bound}, but got {digits}"))
@@ -128,7 +146,7 @@ fn check_string<'a>(
         }
         ("format", _) => {
             work.charge(text.len())?;
-            let problem = formats::problem(argument.as_str().unwrap_or_default(), text);
+            let problem = format_problem(argument.as_str().unwrap_or_default(), text);
             problem.map_or(Ok(()), |problem| mismatch(|| problem))
         }
         _ => Ok(()),
@@ -202,7 +220,7 @@ fn equals(value: &Json<'_>, wanted: &Json<'_>, work: &mut Work) -> Result<bool, 
         (Json::String(text), Json::String(wanted)) => text == wanted,
         (Json::Number(digits), Json::Number(wanted)) => {
             work.charge(digits.len() / 16)?;
-            compare(digits, wanted) == Some(Ordering::Equal)
+            compare_literals(digits, wanted) == Some(Ordering::Equal)
         }
         (Json::Array(items), Json::Array(wanted)) if items.len() == wanted.len() => {
             let mut pairs = items.iter().zip(wanted);
@@ -244,4 +262,28 @@ fn type_of(value: &Json<'_>) -> Type {
         Json::Array(_) => Type::Array,
         Json::Object(_) => Type::Object,
     }
+}
+
+/// boon has no other way to a format than a schema.
+static FORMAT_SCHEMAS: LazyLock<(Schemas, [SchemaIndex; FORMATS.len()])> = LazyLock::new(|| {
+    let mut compiler = Compiler::new();
+    compiler.set_default_draft(Draft::V2020_12);
+    compiler.enable_format_assertions();
+    let mut schemas = Schemas::new();
+    let indexes = FORMATS.map(|name| {
+        let url = format!("urn:{name}");
+        let added = compiler.add_resource(&url, json!({ "format": name }));
+        added.expect("the URL is valid");
+        compiler.compile(&url, &mut schemas).expect("the schema is valid")
+    });
+    (schemas, indexes)
+});
+
+/// Why `text` does not have the format `name`.
+fn format_problem(name: &str, text: &str) -> Option<String> {
+    let (schemas, indexes) = &*FORMAT_SCHEMAS;
+    let index = indexes[FORMATS.iter().position(|format| *format == name)?];
+    let value = Value::from(text);
+    let error = schemas.validate(&value, index).err()?;
+    Some(error.causes.first().unwrap_or(&error).kind.to_string())
 }

@@ -9,31 +9,24 @@ mod backtrack;
 mod compatibility;
 mod content;
 mod example;
-mod failure;
-mod formats;
 mod graph;
 mod keywords;
-mod literals;
-mod number_example;
 mod parse;
 mod pattern;
-mod program;
 mod resolve;
 mod shape;
 mod strict;
-mod translation;
 mod validator;
 
 use std::collections::HashSet;
 
+pub(super) use self::compatibility::compare;
+use self::graph::{Digits, Graph};
 use super::document::{self, Json};
 use super::error::{InvalidRecord, InvalidSchema};
 use super::example::Example;
 use super::limits::TreeSize;
-use super::source::{Reference, Texts};
-pub(super) use compatibility::compare;
-use graph::Graph;
-use literals::Digits;
+use super::{Reference, Texts};
 
 pub(super) struct Model {
     graph: Graph,

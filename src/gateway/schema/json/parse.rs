@@ -4,13 +4,15 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::super::error::{InvalidSchema, abbreviate};
-use super::super::limits::{DEPTH_MAX, Exceeded};
-use super::formats::FORMATS;
-use super::graph::{ANY, Graph, NEVER, Node, NodeId, PatternProperty, Subschemas, Type, weight};
-use super::literals::{self, Digits, digit_weight};
+use super::assertions::FORMATS;
+use super::graph::{
+    self, ANY, Digits, Graph, NEVER, Node, NodeId, PatternProperty, Subschemas, Type, digit_weight,
+    weight,
+};
 use super::pattern::Patterns;
 use super::resolve::{Resolver, Scope};
+use crate::error::{InvalidSchema, abbreviate};
+use crate::limits::{DEPTH_MAX, Exceeded};
 
 const SUBSCHEMAS_MAX: usize = 10_000;
 
@@ -120,7 +122,8 @@ impl<'a> Parser<'a> {
     }
 
     fn literal(&self, node: &mut Node, name: &str, value: &Value) {
-        let Some(keyword) = literals::KEYWORDS.into_iter().find(|keyword| *keyword == name) else {
+        let Some(keyword) = graph::LITERAL_KEYWORDS.into_iter().find(|keyword| *keyword == name)
+        else {
             return;
         };
         let literal = self.digits.literal(value);

@@ -3,13 +3,12 @@
 
 use std::cmp::Ordering;
 
-use super::super::compatibility::{Condition, Conditions};
 use super::compatibility::{Comparison, Pair};
 use super::content::{additional_property, matches};
-use super::graph::{Node, Type};
+use super::graph::{self, Node, Type};
 use super::keywords::names;
-use super::literals;
 use super::shape::{Shape, Term};
+use crate::compatibility::{Condition, Conditions};
 
 /// A bound, how the reader's compares if it is tighter, and the kind to report.
 const BOUNDS: [(&str, Ordering, &str); 4] = [
@@ -71,7 +70,7 @@ fn last_digits(of: &Comparison<'_>, out: &mut Conditions<Pair>) {
     for (keyword, tighter, kind) in BOUNDS {
         if let Some((read, written)) = digits(of.reader, keyword).zip(digits(of.writer, keyword))
             && read.parse::<f64>() == written.parse::<f64>()
-            && literals::compare(read, written) == Some(tighter)
+            && graph::compare_literals(read, written) == Some(tighter)
         {
             let problem = format!("has {keyword} {read} in the reader and {written} in the writer");
             out.add(Condition::violated(kind, problem).at(keyword));

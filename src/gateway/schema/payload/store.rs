@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_log::{Framed, Guid, RecordPart, SchemaId};
 
-use super::{Encoding, Payload, connect, serializers};
+use super::{Encoding, Payload, connect, parse_serialized, show_serialized};
 use crate::document::{Json, check_unique_names, is_same};
 use crate::error::InvalidRecord;
 use crate::limits::TreeSize;
@@ -80,7 +80,7 @@ impl Payload {
                 .map(|rendered| rendered.json),
             Encoding::Json => super::embed(str::from_utf8(stored).unwrap_or_default())
                 .map(|json| json.get().to_owned()),
-            serializer => serializers::show(serializer, stored).ok(),
+            serializer => show_serialized(serializer, stored).ok(),
         };
         json.is_some_and(|json| is_same(&json, self.data.get()))
     }
@@ -117,7 +117,7 @@ impl Payload {
                 other => Err(InvalidRecord::expected("a string", other.kind())),
             },
             Encoding::Base64 => base64(&json()?),
-            serializer => serializers::parse(serializer, &json()?),
+            serializer => parse_serialized(serializer, &json()?),
         }
     }
 

@@ -156,7 +156,7 @@ impl Comparison {
     fn report_field(&mut self, kind: &'static str, field: &FieldDescriptor, problem: &str) {
         let oneof = declared_oneof(field).map(|of| format!("/{}", of.name())).unwrap_or_default();
         let path = format!("{}{oneof}/{}", message_path(field.parent_message()), field.number());
-        self.report(kind, &path, super::renaming::original(field.name()), problem);
+        self.report(kind, &path, super::link::original_name(field.name()), problem);
     }
 
     fn report(&mut self, kind: &'static str, path: &str, field: &str, problem: &str) {

@@ -1,13 +1,19 @@
 //! Resolves the names of parsed files, one after the other.
+//!
+//! Files that Confluent's registry accepts and prost-reflect does not are linked by renaming what
+//! conflicts. A new name has a suffix that [`original_name`] removes from whatever is returned.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost::Message;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
 
-use super::super::error::InvalidSchema;
-use super::{known, options, renaming, syntax, walk};
+use super::syntax::{self, camel_case};
+use super::{known, options, walk};
+use crate::error::InvalidSchema;
+
+const RENAMED_SUFFIX: &str = "__renamed_by_linker_";
 
 #[derive(Default)]
 pub(super) struct Linker {
@@ -84,7 +90,7 @@ impl Linker {
             ..source.clone()
         };
         interpret_wire_options(&mut file);
-        self.ambiguous_name = self.ambiguous_name.take().or(renaming::resolve_conflicts(&mut file));
+        self.ambiguous_name = self.ambiguous_name.take().or(resolve_conflicts(&mut file));
         Ok((file, exports))
     }
 
@@ -174,11 +180,89 @@ pub(super) fn encode(linked: &FileDescriptor, source: &FileDescriptorProto) -> V
     // Unlike the generated type, a dynamic message keeps custom options.
     let mut file = DynamicMessage::decode(source.descriptor(), linked.encode_to_vec().as_slice())
         .expect("prost-reflect decodes what it encoded");
-    renaming::restore(&mut file);
+    restore_names(&mut file);
     let names = source.dependency.iter().cloned().map(Value::String);
     file.set_field_by_name("dependency", Value::List(names.collect()));
     let indexes = |list: &[i32]| Value::List(list.iter().copied().map(Value::I32).collect());
     file.set_field_by_name("public_dependency", indexes(&source.public_dependency));
     file.set_field_by_name("weak_dependency", indexes(&source.weak_dependency));
     file.encode_to_vec()
+}
+
+pub(super) fn original_name(name: &str) -> &str {
+    name.split(RENAMED_SUFFIX).next().unwrap_or(name)
+}
+
+/// `number` is that of a field, or the index of a value's enum.
+pub(super) fn renamed(name: &str, number: impl std::fmt::Display) -> String {
+    format!("{name}{RENAMED_SUFFIX}{number}")
+}
+
+/// Undoes the renaming in a descriptor.
+fn restore_names(element: &mut DynamicMessage) {
+    for (field, value) in element.fields_mut() {
+        match value {
+            Value::String(name)
+                if matches!(field.name(), "name" | "json_name" | "default_value") =>
+            {
+                name.truncate(original_name(name).len());
+            }
+            Value::List(items) => {
+                items.iter_mut().filter_map(Value::as_message_mut).for_each(restore_names)
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns a name that makes the JSON of records ambiguous, if there is one.
+fn resolve_conflicts(file: &mut FileDescriptorProto) -> Option<String> {
+    let mut ambiguous = rename_enum_values(&mut file.enum_type);
+    walk::messages(&mut file.message_type, &mut |message| {
+        let of_fields = rename_fields(message);
+        let of_values = rename_enum_values(&mut message.enum_type);
+        ambiguous = ambiguous.take().or(of_fields).or(of_values);
+    });
+    ambiguous
+}
+
+/// prost-reflect refuses fields that differ only in case and underscores, such as `id` and `_id`.
+/// protoc no longer does, if their JSON names differ.
+fn rename_fields(message: &mut DescriptorProto) -> Option<String> {
+    let mut names = HashSet::new();
+    let mut folded_names = HashSet::new();
+    let mut json_names = HashSet::new();
+    let mut ambiguous = None;
+    for field in &mut message.field {
+        let name = field.name().to_owned();
+        let json_name = field.json_name.clone().unwrap_or_else(|| camel_case(&name));
+        // The same name twice remains an error.
+        if !names.insert(name.clone()) {
+            continue;
+        }
+        if !folded_names.insert(name.replace('_', "").to_ascii_lowercase()) {
+            field.name = Some(renamed(&name, field.number()));
+            field.json_name = Some(json_name.clone());
+        }
+        if !json_names.insert(json_name.clone()) {
+            field.json_name = Some(renamed(&json_name, field.number()));
+            ambiguous.get_or_insert(name);
+        }
+    }
+    ambiguous
+}
+
+/// The values of sibling enums share one scope.
+fn rename_enum_values(enums: &mut [EnumDescriptorProto]) -> Option<String> {
+    let mut earlier = HashSet::new();
+    let mut ambiguous = None;
+    for (index, of) in enums.iter_mut().enumerate() {
+        let own: Vec<String> = of.value.iter().map(|value| value.name().to_owned()).collect();
+        for value in of.value.iter_mut().filter(|value| earlier.contains(value.name())) {
+            ambiguous.get_or_insert_with(|| value.name().to_owned());
+            value.name = Some(renamed(value.name(), index));
+        }
+        earlier.extend(own);
+    }
+    ambiguous
 }

@@ -6,16 +6,12 @@
 mod codec;
 mod compatibility;
 mod descriptor;
-mod fields;
-mod hyphens;
 mod known;
 mod link;
 mod normalize;
 mod options;
 mod print;
 mod readable;
-mod renaming;
-mod standard;
 mod syntax;
 mod tokens;
 mod walk;
@@ -28,13 +24,13 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::FileDescriptor;
 use prost_reflect::prost_types::FileDescriptorProto;
 
+pub(super) use self::codec::{decode, encode};
+pub(super) use self::compatibility::compare;
+use self::link::Linker;
+use self::options::Form;
+pub(super) use self::readable::{compose, example, render};
 use super::error::InvalidSchema;
-use super::source::{Reference, Texts};
-pub(super) use codec::{decode, encode};
-pub(super) use compatibility::compare;
-use link::Linker;
-use options::Form;
-pub(super) use readable::{compose, example, render};
+use super::{Reference, Texts};
 
 /// The file name that Confluent gives to every schema.
 const FILE_NAME: &str = "default";
@@ -105,7 +101,7 @@ impl Model {
 
     pub(super) fn top_level_fields(&self) -> HashSet<String> {
         let fields = self.file.file_descriptor_proto().message_type.iter().flat_map(|of| &of.field);
-        fields.map(|field| renaming::original(field.name()).to_owned()).collect()
+        fields.map(|field| link::original_name(field.name()).to_owned()).collect()
     }
 
     pub(super) fn serialized(&self) -> String {

@@ -6,14 +6,15 @@ use std::collections::HashSet;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 
-use super::super::error::InvalidSchema;
-use super::super::limits::check_name;
-use super::hyphens::Hidden;
 use super::tokens::{self, Tokens};
 use super::{options, walk};
+use crate::error::InvalidSchema;
+use crate::limits::check_name;
 
 /// Of one message or enum. Linking compares each with every field.
 const RANGES_MAX: usize = 1000;
+
+const PLACEHOLDER: &str = "__hyphen_in_package__";
 
 /// Adds the tokens of `text` to `token_count`.
 pub(super) fn parse(
@@ -142,5 +143,58 @@ fn check_entry(message: &DescriptorProto) -> Result<(), InvalidSchema> {
         _ if !is_declared_entry(message) => Ok(()),
         [key, value] if is_key(key) && is_single(key, 1) && is_single(value, 2) => Ok(()),
         _ => Err(InvalidSchema::new("a map entry needs a key as field 1 and a value as field 2")),
+    }
+}
+
+/// Confluent's registry accepts a package with hyphens, and protox does not, so they are hidden
+/// from it.
+///
+/// A text whose names have placeholders.
+struct Hidden {
+    text: String,
+    count: usize,
+}
+
+impl Hidden {
+    /// Returns `None` if no name has a hyphen.
+    fn of(text: &str) -> Option<Self> {
+        let mut hidden = Self { text: String::new(), count: 0 };
+        let mut copied = 0;
+        let mut tokens = Tokens(text);
+        while let Some(token) = tokens.next() {
+            let is_name = token.starts_with(|first: char| {
+                first.is_ascii_alphabetic() || first == '_' || first == '.'
+            });
+            if is_name
+                && let Some(next) = tokens.0.strip_prefix('-')
+                && next.starts_with(|first: char| first.is_ascii_alphabetic())
+            {
+                let end = text.len() - tokens.0.len();
+                hidden.text.extend([&text[copied..end], PLACEHOLDER]);
+                hidden.count += 1;
+                copied = end + 1;
+            }
+        }
+        (hidden.count > 0).then(|| Self { text: hidden.text + &text[copied..], ..hidden })
+    }
+
+    /// Returns false if a hyphen was neither in the package nor in the use of a type.
+    fn restore(&self, file: &mut FileDescriptorProto) -> bool {
+        let mut count = 0;
+        let mut restore = |name: &mut Option<String>| {
+            if let Some(name) = name {
+                count += name.matches(PLACEHOLDER).count();
+                *name = name.replace(PLACEHOLDER, "-");
+            }
+        };
+        restore(&mut file.package);
+        for method in file.service.iter_mut().flat_map(|service| &mut service.method) {
+            restore(&mut method.input_type);
+            restore(&mut method.output_type);
+        }
+        walk::messages(&mut file.message_type, &mut |message| {
+            message.field.iter_mut().for_each(|field| restore(&mut field.type_name));
+        });
+        count == self.count
     }
 }

@@ -4,7 +4,6 @@
 //! rejects as invalid has the code [`INVALID`], as in Confluent's REST proxy.
 
 pub mod acls;
-pub mod cluster;
 pub mod configs;
 pub mod groups;
 pub mod lag;
@@ -16,7 +15,7 @@ pub mod topics;
 pub mod users;
 
 use highwater_broker::off_thread;
-use highwater_broker::session::{Denied, Session, TopicRef};
+use highwater_broker::session::{Denied, Node, Session, TopicRef};
 use highwater_broker::topics::Mode;
 use highwater_security::acl::ResourceType;
 
@@ -61,4 +60,37 @@ fn check_length(what: &str, text: &str) -> Result<(), ApiError> {
         return Err(ApiError::new(INVALID, format!("{what} exceeds {STRING_BYTES_MAX} bytes")));
     }
     Ok(())
+}
+
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub id: String,
+    pub controller: i32,
+    pub brokers: Vec<BrokerNode>,
+}
+
+/// A live broker, with its advertised address on the listener whose security the gateway shares.
+#[derive(Clone, Debug)]
+pub struct BrokerNode {
+    pub id: i32,
+    pub host: String,
+    pub port: u16,
+    pub rack: Option<String>,
+}
+
+/// Needs no right, as in Kafka.
+pub fn describe_cluster(session: &Session) -> Cluster {
+    let metadata = session.metadata();
+    let topology = session.topology(&metadata);
+    let broker = |Node { id, host, port, rack }: Node<'_>| BrokerNode {
+        id: id.get(),
+        host: host.to_owned(),
+        port,
+        rack: rack.map(str::to_owned),
+    };
+    Cluster {
+        id: metadata.cluster_id().to_owned(),
+        controller: topology.controller().get(),
+        brokers: topology.nodes().into_iter().map(broker).collect(),
+    }
 }

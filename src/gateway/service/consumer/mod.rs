@@ -12,20 +12,21 @@ mod coordinator;
 mod member;
 mod poll;
 mod positions;
-mod subscription;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_broker::session::Session;
+use highwater_broker::session::{MetadataView, Session};
+use highwater_broker::topics::is_internal;
 use highwater_broker::{OffsetQuery, off_thread};
 use highwater_config::Layers;
 use highwater_coordinator::groups::plain_member::FetchedOffset;
+use highwater_coordinator::pattern::Pattern;
 use highwater_env::Shutdown;
 use highwater_log::Isolation;
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, TopicName};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -33,10 +34,9 @@ use self::coordinator::{Group, MemberIds};
 use self::member::{Command, Member, Request};
 pub use self::poll::{Delivery, PollOptions, Polled, PolledPartition};
 use self::positions::Positions;
-pub use self::subscription::Subscription;
+use super::BackgroundTasks;
 use super::error::ApiError;
 use super::read::{NextOffset, Position, add_epochs, find_offset};
-use super::tasks::BackgroundTasks;
 
 /// Confluent's code for an operation that the state of the consumer does not allow.
 pub const ILLEGAL_STATE: u32 = 40903;
@@ -187,7 +187,7 @@ impl Consumer {
             Some(Subscription::Pattern(pattern)) => {
                 let metadata = session.metadata();
                 let pattern = pattern.clone();
-                off_thread(move || subscription::matching_topics(&metadata, &pattern)).await
+                off_thread(move || matching_topics(&metadata, &pattern)).await
             }
         }
     }
@@ -299,4 +299,55 @@ fn check_offset(partition: &Partition, offset: Offset) -> Result<Offset, ApiErro
         0.. => Ok(offset),
         _ => Err(ApiError::new(422, format!("the offset for {partition} is negative"))),
     }
+}
+
+/// The topics that a member subscribes to.
+#[derive(Clone, Debug)]
+pub enum Subscription {
+    Topics(Vec<String>),
+    /// The topics, except internal ones, whose whole name matches an expression in RE2 syntax.
+    Pattern(String),
+}
+
+impl Subscription {
+    /// The coordinator checks the syntax of a pattern.
+    fn check(&self) -> Result<(), ApiError> {
+        match self {
+            Self::Pattern(pattern) if pattern.is_empty() => {
+                Err(ApiError::new(422, "the topic pattern is empty"))
+            }
+            Self::Pattern(_) => Ok(()),
+            Self::Topics(topics) => topics.iter().try_for_each(|topic| {
+                TopicName::new(topic).map(drop).map_err(|error| ApiError::new(422, error))
+            }),
+        }
+    }
+
+    fn is_pattern(&self) -> bool {
+        matches!(self, Self::Pattern(_))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Topics(topics) => {
+                topics.iter().map(|topic| size_of_val(topic) + topic.len()).sum()
+            }
+            Self::Pattern(pattern) => pattern.len(),
+        }
+    }
+}
+
+/// Sorted. The work is bounded, but too long for an async thread.
+fn matching_topics(metadata: &MetadataView, pattern: &str) -> Result<Vec<String>, ApiError> {
+    let pattern = Pattern::compile(pattern).map_err(|error| ApiError::new(422, error))?;
+    let mut matcher = pattern.matcher();
+    let mut matching = Vec::new();
+    for name in metadata.sorted_topics().into_iter().map(|topic| topic.name.as_str()) {
+        if !is_internal(name)
+            && matcher.is_match(name).map_err(|error| ApiError::new(422, error))?
+        {
+            matching.push(name.to_owned());
+        }
+    }
+    Ok(matching)
 }

@@ -7,7 +7,7 @@ use highwater_gateway_schema::LABEL_MARK;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
 use serde_json::value::RawValue;
 
-use super::comparison::{Comparison, Operator};
+use super::conditions::{Comparison, Operator};
 use crate::error::ApiError;
 
 const STEPS_MAX: usize = 32;

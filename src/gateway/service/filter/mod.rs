@@ -1,10 +1,11 @@
 //! The conditions by which a search or a tail selects records, evaluated on the stored bytes.
+//!
+//! A filter gets the labels of Avro's unions marked, so that it can tell them from fields.
 
-mod comparison;
 mod conditions;
 mod json_path;
-mod labels;
 
+use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 
@@ -15,11 +16,13 @@ use serde_json::Deserializer;
 
 pub use self::conditions::parse_conditions;
 pub use self::json_path::JsonCondition;
-use self::labels::without_marks;
 use super::error::ApiError;
 
 /// Bounds the time to compile a search for text.
 const TEXT_BYTES_MAX: usize = 1024;
+
+/// An object whose only member has a name with `LABEL_MARK`. No string can contain this text.
+const LABEL_START: &str = r#"{"\u0000"#;
 
 /// Turns a key or value of a record into JSON with marked labels; `None` if it stands for itself.
 /// It fails with `ResourceBusy` if it cannot tell now.
@@ -180,4 +183,15 @@ impl HeaderCondition {
                 && self.value.as_ref().is_none_or(|wanted| value == Some(wanted.as_bytes()))
         })
     }
+}
+
+/// The JSON as it is shown.
+fn without_marks(json: &str) -> Cow<'_, str> {
+    if json.contains(LABEL_START) { json.replace(LABEL_START, "{\"").into() } else { json.into() }
+}
+
+/// The value of a union, or else `json` itself.
+fn without_label(json: &str) -> &str {
+    let inner = || Some(json.strip_prefix(LABEL_START)?.strip_suffix('}')?.split_once("\":")?.1);
+    inner().unwrap_or(json)
 }

@@ -4,17 +4,24 @@
 //! On a SASL listener every request needs `Authorization`: Basic for PLAIN and SCRAM users, Bearer
 //! for OAUTHBEARER. On any other listener the header is ignored, and the principal is that of the
 //! connection.
+//!
+//! The requests and streams of a user end when the user is deleted.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use axum::Extension;
+use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use bytes::Bytes;
+use highwater_broker::BoxFuture;
 use highwater_broker::session::Session;
 use highwater_env::{Shutdown, SystemRandom};
 use highwater_security::sasl::scram::password::PasswordCache;
@@ -22,8 +29,9 @@ use highwater_security::sasl::{
     Mechanism, Rejection, RejectionCause, SaslListener, Step, StoredCredential,
 };
 use highwater_security::{Principal, Secret};
+use hyper::body::{Body as _, Frame};
 
-use super::{Connection, Context, reply, revocation};
+use super::{Connection, Context, reply};
 use crate::error::ApiError;
 use crate::open_session;
 
@@ -76,7 +84,7 @@ pub async fn authenticate(
         .extensions_mut()
         .insert(open_session(&session, principal).with_credential_lifetime(valid_for));
     match revoked {
-        Some(revoked) => revocation::run_until(revoked, request, next).await,
+        Some(revoked) => run_until(revoked, request, next).await,
         None => next.run(request).await,
     }
 }
@@ -178,4 +186,65 @@ async fn refuse(
         response.headers_mut().append(header::WWW_AUTHENTICATE, challenge);
     }
     response
+}
+
+/// Runs `request`, and sends its response, until `revoked` is requested.
+async fn run_until(revoked: Shutdown, request: Request, next: Next) -> Response {
+    // A user may delete itself, and no deletion returns records.
+    if request.method() == Method::DELETE {
+        return next.run(request).await;
+    }
+    let is_grpc = reply::is_grpc(request.headers());
+    let response = tokio::select! {
+        biased;
+        () = revoked.requested() => {
+            return if is_grpc { reply::grpc_error(deleted()) } else { deleted().into_response() };
+        }
+        response = next.run(request) => response,
+    };
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let revoked: BoxFuture<()> = Box::pin(async move { revoked.requested().await });
+    response.map(|body| Body::new(Revocable { body: Some(body), revoked, is_grpc }))
+}
+
+fn deleted() -> ApiError {
+    ApiError::new(40101, "the user was deleted")
+}
+
+/// A streamed response.
+struct Revocable {
+    /// `None` after the revocation. Dropping it ends the operation behind it.
+    body: Option<Body>,
+    revoked: BoxFuture<()>,
+    is_grpc: bool,
+}
+
+impl hyper::body::Body for Revocable {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let this = self.get_mut();
+        let Some(body) = &mut this.body else { return Poll::Ready(None) };
+        if this.revoked.as_mut().poll(cx).is_pending() {
+            return Pin::new(body).poll_frame(cx);
+        }
+        this.body = None;
+        let status = tonic::Status::from(deleted());
+        let mut trailers = HeaderMap::new();
+        if this.is_grpc && status.add_header(&mut trailers).is_ok() {
+            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
+        }
+        // An error aborts the response, so that it does not pass for a complete one.
+        Poll::Ready(Some(Err(axum::Error::new(status))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
 }

@@ -5,12 +5,9 @@ pub mod authentication;
 pub mod browsers;
 pub mod description;
 pub mod extract;
-pub mod links;
 pub mod quoted;
 pub mod reply;
-mod revocation;
 pub mod scope;
-mod unread;
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -24,11 +21,11 @@ use highwater_env::Shutdown;
 use highwater_monitoring::connections::Peer;
 use tokio::sync::Semaphore;
 
+use crate::BackgroundTasks;
 use crate::dead_letters::Redrives;
 use crate::lag_history::LagHistory;
 use crate::queue::Receivers;
 use crate::streams::StreamLimit;
-use crate::tasks::BackgroundTasks;
 
 /// Routes with their OpenAPI description.
 pub type Routes = utoipa_axum::router::OpenApiRouter;

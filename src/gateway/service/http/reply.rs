@@ -1,11 +1,13 @@
-//! Builds responses.
+//! Builds responses, and the URLs in them.
 
+use std::fmt::{self, Display};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::HttpBody as _;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts, Request};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -15,9 +17,12 @@ use highwater_env as env;
 use highwater_env::{Clock, Pool};
 use highwater_observe::StatusClass;
 use http_body_util::BodyExt as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use tonic::Code;
 
+use super::Connection;
+use super::scope::Scope;
 use crate::compute;
 use crate::error::ApiError;
 
@@ -28,6 +33,12 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A response up to this size is not charged to the memory budget.
 pub const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
+
+/// A DNS name and a port. With a longer or missing host, links are relative.
+const HOST_BYTES_MAX: usize = 260;
+
+/// All characters but the unreserved ones of RFC 3986.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 // With the types of responses erased, the code that sends them is compiled once.
 type WriteOnce = Box<dyn FnOnce(&mut Vec<u8>) -> serde_json::Result<()> + Send>;
@@ -226,5 +237,41 @@ struct Charged<Permit> {
 impl<Permit> AsRef<[u8]> for Charged<Permit> {
     fn as_ref(&self) -> &[u8] {
         &self.text
+    }
+}
+
+/// The URL of the gateway without a final slash: the advertised one, or else that of the request.
+#[derive(Debug)]
+pub struct RootUrl(pub String);
+
+/// Text in which all but the unreserved characters of RFC 3986 are percent-encoded.
+pub struct Encoded<'a>(pub &'a str);
+
+impl RootUrl {
+    pub fn of(parts: &Parts) -> Self {
+        if let Some(url) = parts.extensions.get::<Scope>().and_then(Scope::advertised_url) {
+            return Self(url.trim_end_matches('/').to_owned());
+        }
+        let has_tls =
+            parts.extensions.get::<Connection>().is_some_and(|connection| connection.has_tls);
+        let scheme = if has_tls { "https" } else { "http" };
+        let in_header = || parts.headers.get(header::HOST)?.to_str().ok();
+        let host = parts.uri.authority().map(|authority| authority.as_str()).or_else(in_header);
+        let host = host.filter(|host| host.len() <= HOST_BYTES_MAX);
+        Self(host.map(|host| format!("{scheme}://{host}")).unwrap_or_default())
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for RootUrl {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
+        Ok(Self::of(parts))
+    }
+}
+
+impl Display for Encoded<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        utf8_percent_encode(self.0, ENCODED).fmt(f)
     }
 }

@@ -7,18 +7,18 @@ use std::task::{self, Poll};
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
+use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_broker::session::Session;
-use highwater_env::BytePermit;
+use highwater_env::{BytePermit, Clock};
 use highwater_monitoring::connections::{InProgress, Peer};
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
-use super::unread::drain_on_drop;
 use super::{Connection, Context, reply};
 use crate::error::ApiError;
 use crate::quotas;
@@ -90,7 +90,7 @@ struct Tracked {
     is_grpc: bool,
 }
 
-impl hyper::body::Body for Tracked {
+impl HttpBody for Tracked {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -114,5 +114,52 @@ impl hyper::body::Body for Tracked {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+struct Draining {
+    body: Body,
+    /// False while the client waits for `100 Continue`, and once the body has ended.
+    is_arriving: bool,
+    clock: Arc<dyn Clock>,
+}
+
+/// Drains the body of a request whose handler has not read it, such as one for an unknown route.
+/// Otherwise the connection would be closed under a client that is about to reuse it.
+fn drain_on_drop(request: Request, clock: &Arc<dyn Clock>) -> Request {
+    if request.body().is_end_stream() {
+        return request;
+    }
+    let is_arriving = !request.headers().contains_key(header::EXPECT);
+    request.map(|body| Body::new(Draining { body, is_arriving, clock: Arc::clone(clock) }))
+}
+
+impl HttpBody for Draining {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        self.is_arriving = !matches!(frame, Poll::Ready(None | Some(Err(_))));
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for Draining {
+    fn drop(&mut self) {
+        if self.is_arriving {
+            reply::discard(Request::new(std::mem::take(&mut self.body)), &self.clock);
+        }
     }
 }

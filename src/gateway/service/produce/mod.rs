@@ -3,7 +3,6 @@
 //! Records are appended in rounds of one batch per partition, so those of a partition keep their
 //! order. As with any producer, the broker accepts or rejects a batch as a whole.
 
-mod placement;
 mod work;
 
 use std::collections::HashMap;
@@ -11,18 +10,19 @@ use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker::key_placement::{KeyPlacement, KeySample};
 use highwater_broker::session::{Denied, ProduceOptions, Session, TopicRef};
-use highwater_broker::{Acks, ProduceTransaction, Produced, Step, off_thread};
+use highwater_broker::{Acks, OffsetQuery, ProduceTransaction, Produced, Step, off_thread};
 use highwater_coordinator::TransactionalId;
-use highwater_log::HeaderField;
-use highwater_log::{Appended, BatchTemplate, OwnedHeader};
-use highwater_security::acl::{Operation, ResourceType};
+use highwater_env::Shutdown;
+use highwater_log::{Appended, BatchTemplate, HeaderField, Isolation, OwnedHeader};
+use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_types::{Offset, PartitionIndex, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
-pub use self::placement::partition_of_key;
 use self::work::{Batch, Work};
 use super::error::ApiError;
-use super::{CLIENT_ID, compute, quotas};
+use super::{CLIENT_ID, compute, partition_indexes, quotas};
+use crate::read::{self, Position, ReadOptions, find_offsets};
 
 /// The most bytes that a record or a header has in a batch, apart from its content.
 pub const OVERHEAD_BYTES_MAX: usize = 32;
@@ -32,6 +32,9 @@ const PLANNING_SPEEDUP: usize = 8;
 
 /// The longest wait for one round to be durable.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+const READ_RECORDS_MAX: usize = 100;
+const READ_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Debug, Default)]
 pub struct NewRecord {
@@ -266,4 +269,54 @@ impl Records for Vec<NewRecord> {
             headers.iter().map(|header| OVERHEAD_BYTES_MAX + header.0.len() + len(&header.1));
         OVERHEAD_BYTES_MAX + len(key) + len(value) + headers.sum::<usize>()
     }
+}
+
+/// Finds the partition of a key, by the rules of [`highwater_broker::key_placement`].
+///
+/// The partition in which a record with this key and value joins the earlier ones of its key.
+pub async fn partition_of_key(
+    session: &Session,
+    topic: &str,
+    key: &[u8],
+    value: Option<&[u8]>,
+    stopping: &Shutdown,
+) -> Result<PartitionIndex, ApiError> {
+    let count = partition_count(session, topic).await?;
+    let placement = if count == 1 || !session.is_compacted(topic) {
+        KeyPlacement::Java
+    } else if session.allows(Operation::Read, Resource::topic(topic)) {
+        sample(session, topic, count, stopping).await?
+    } else {
+        KeyPlacement::Unknown
+    };
+    match placement.partition_of(key, value, count) {
+        Ok(index) => Ok(PartitionIndex::new(index as i32)),
+        Err(cause) => Err(ApiError::new(409, format_args!("choose a partition: {cause}"))),
+    }
+}
+
+async fn sample(
+    session: &Session,
+    topic: &str,
+    count: usize,
+    stopping: &Shutdown,
+) -> Result<KeyPlacement, ApiError> {
+    let all = Vec::from_iter(partition_indexes(count));
+    let isolation = Isolation::ReadUncommitted;
+    let starts = find_offsets(session, topic, &all, OffsetQuery::Earliest, isolation).await?;
+    let mut sample = KeySample::new(count);
+    for (partition, mut offset) in all.into_iter().zip(starts) {
+        while sample.wants(partition) {
+            let position = Position::new(topic.into(), partition, offset);
+            let options = ReadOptions::immediate(READ_RECORDS_MAX, READ_BYTES_MAX, isolation);
+            let mut read = read::read(session, &[position], options, stopping).await?;
+            let found = read.partitions.remove(0)?;
+            if found.next_offset == offset {
+                break;
+            }
+            sample.add(partition, &found.records);
+            offset = found.next_offset;
+        }
+    }
+    Ok(sample.placement())
 }

@@ -3,25 +3,34 @@
 //! The broker applies the acknowledgements for one partition together or not at all. Each receipt
 //! has a result of its own here, so those of a partition that fails are sent again one by one.
 
+use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Buf as _;
 use futures_util::future::join_all;
 use highwater_broker::session::Session;
 use highwater_broker::share::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, Failure, SharePartitionError,
-    ShareRequestError,
+    ShareRequestError, TopicIdPartition,
 };
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::Timestamp;
+use highwater_types::{Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::receive::RECORDS_MAX;
 use super::receiver::{Partitions, Receiver, member_id_for};
-use super::{Receipt, Receivers, lock_not_held};
+use super::{Receivers, lock_not_held};
 use crate::error::ApiError;
 
 const REASON_BYTES_MAX: usize = 1_024;
 const DELAY_MS_MAX: u64 = Failure::DELAY_MAX.as_secs() * 1_000;
+
+const RECEIPT_BYTES: usize = 50;
+/// Earlier releases had no load id. Their receipts have expired, and are not malformed.
+const EARLIER_BYTES: usize = 46;
 
 /// What a worker says about a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,4 +185,92 @@ async fn send(session: &Session, receiver: &Receiver, items: &[Item<'_>]) -> Sen
     let response = receiver.request(session, partitions, None).finish().await?;
     let error = response.partitions.get(&id).and_then(|partition| partition.acknowledge_error);
     Ok(error.map_or(Ok(response.lock_duration_ms), Err))
+}
+
+/// Names one delivery of one record to one receiver.
+///
+/// Its text is URL-safe base64 of: member id (16 bytes), topic id (16), partition (4), offset (8),
+/// delivery count (2), load id (4). It is no secret, because it counts only from the receiver's
+/// principal, and it has no version, because no receiver outlives the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Receipt {
+    pub(super) member: Uuid,
+    pub(super) partition: TopicIdPartition,
+    pub(super) offset: Offset,
+    pub(super) delivery_count: i16,
+    pub(super) load_id: i32,
+}
+
+impl Receipt {
+    pub(super) fn acknowledgement(self, kind: AcknowledgeType) -> Acknowledgement {
+        let offsets = self.offset..self.offset.plus(1);
+        Acknowledgement {
+            delivery_count: Some(self.delivery_count),
+            load_id: Some(self.load_id),
+            ..Acknowledgement::new(offsets, kind)
+        }
+    }
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields: [&[u8]; 6] = [
+            &self.member.to_bytes(),
+            &self.partition.topic_id.to_bytes(),
+            &self.partition.partition.get().to_be_bytes(),
+            &self.offset.get().to_be_bytes(),
+            &self.delivery_count.to_be_bytes(),
+            &self.load_id.to_be_bytes(),
+        ];
+        f.write_str(&URL_SAFE_NO_PAD.encode(fields.concat()))
+    }
+}
+
+impl FromStr for Receipt {
+    type Err = ApiError;
+
+    fn from_str(text: &str) -> Result<Self, ApiError> {
+        let mut bytes = [0; RECEIPT_BYTES];
+        if !matches!(
+            URL_SAFE_NO_PAD.decode_slice(text, &mut bytes),
+            Ok(RECEIPT_BYTES | EARLIER_BYTES)
+        ) {
+            return Err(ApiError::new(422, "this is not a receipt that a receive has returned"));
+        }
+        let mut fields = &bytes[..];
+        let member = Uuid::from_bytes(fields.get_u128().to_be_bytes());
+        let topic_id = Uuid::from_bytes(fields.get_u128().to_be_bytes());
+        let partition = PartitionIndex::new(fields.get_i32());
+        let partition = TopicIdPartition { topic_id, partition };
+        Ok(Self {
+            member,
+            partition,
+            offset: Offset::new(fields.get_i64()),
+            delivery_count: fields.get_i16(),
+            load_id: fields.get_i32(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_receipt_of_an_earlier_release_is_well_formed() {
+        let receipt: Receipt = URL_SAFE_NO_PAD.encode([1; 46]).parse().unwrap();
+        assert_eq!(receipt.delivery_count, 0x0101);
+    }
+
+    proptest! {
+        #[test]
+        fn a_text_is_refused_or_read_back_unchanged(text in "[A-Za-z0-9_-]{65,68}[AQgw]|.{0,70}") {
+            match text.parse::<Receipt>() {
+                Ok(receipt) => prop_assert_eq!(receipt.to_string(), text),
+                Err(error) => prop_assert_eq!(error.error_code, 422),
+            }
+        }
+    }
 }

@@ -5,27 +5,23 @@
 //! nothing but the receipts of its records.
 //!
 //! - `receivers`: the bounded set of receivers, and the task of each.
-//! - `receiver`: one member's share session. `membership` sends its heartbeats.
+//! - `receiver`: one member, with its heartbeats and its share session.
 //! - `receive`, `acknowledge`: the two operations. `decode` copies the acquired records.
-//! - `describe`, `change`: administration.
+//! - `share_groups`: administration.
 
 mod acknowledge;
-pub mod change;
 mod decode;
-pub mod describe;
-mod membership;
-mod receipt;
 mod receive;
 mod receiver;
 mod receivers;
+pub mod share_groups;
 
 use highwater_broker::session::{Denied, ShareGroupRequestError};
 use highwater_broker::share::{AcknowledgeError, SharePartitionError, ShareRequestError};
 use highwater_coordinator::share::ShareGroupError;
 use highwater_security::acl::ResourceType;
 
-pub use self::acknowledge::{Verdict, failure};
-pub use self::receipt::Receipt;
+pub use self::acknowledge::{Receipt, Verdict, failure};
 pub use self::receive::{Delivery, Receive, Received};
 pub(crate) use self::receivers::Receivers;
 use super::admin::groups::UNKNOWN_GROUP;

@@ -15,8 +15,7 @@ use highwater_security::acl::{Operation, Resource};
 use highwater_types::{PartitionIndex, Timestamp};
 
 use super::decode::{Decoded, Decoder};
-use super::membership::Layout;
-use super::receiver::{NO_RECORDS, Partitions, PrepareError, Receiver, ReceiverKey};
+use super::receiver::{Layout, NO_RECORDS, Partitions, PrepareError, Receiver, ReceiverKey};
 use super::{Receipt, Receivers, check_group_id};
 use crate::error::ApiError;
 use crate::{quotas, reserve, topic_for};

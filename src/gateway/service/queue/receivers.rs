@@ -10,12 +10,13 @@ use std::time::Duration;
 use highwater_broker::BoxFuture;
 use highwater_broker::session::Session;
 use highwater_config::Layers;
-use highwater_env::{self as env, Clock, Pool, Shutdown};
+use highwater_env as env;
+use highwater_env::{Clock, Pool, Shutdown};
 use highwater_types::Uuid;
 use parking_lot::Mutex;
 
-use super::receiver::{Receiver, ReceiverKey};
-use super::{TOO_MANY_RECEIVERS, describe, membership};
+use super::receiver::{self, Receiver, ReceiverKey};
+use super::{TOO_MANY_RECEIVERS, share_groups};
 use crate::CLIENT_ID;
 use crate::error::ApiError;
 
@@ -86,11 +87,11 @@ impl Receivers {
     /// Removes the members of `group` that were receivers before a restart. Until their session
     /// timeout they would keep their partitions from other members, and prevent a reset.
     pub(super) async fn remove_orphans(&self, session: &Session, group: &str) {
-        let Ok((_, members)) = describe::members(session, group).await else { return };
+        let Ok((_, members)) = share_groups::members(session, group).await else { return };
         for member in members.iter().filter(|member| member.client_id == CLIENT_ID) {
             let is_gone = |id| !self.registry.lock().by_id.contains_key(&id);
             if member.member_id.parse().is_ok_and(is_gone) {
-                membership::leave(session, group, &member.member_id).await;
+                receiver::leave(session, group, &member.member_id).await;
             }
         }
     }

@@ -1,13 +1,12 @@
 //! Reads records from partitions, doing the work of a Kafka consumer without its group.
 
-pub(super) mod batches;
 mod corruption;
-mod decode;
 mod epochs;
 pub(super) mod scan;
 pub(super) mod walk;
 
 use std::ops::Range;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,10 +20,10 @@ use highwater_log::{Isolation, LeaderEpochs, OwnedRecord, StoredRecord};
 use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
-use self::decode::Decoder;
 pub use self::epochs::NextOffset;
 pub(crate) use self::epochs::{add_epochs, check_epoch, of_another_copy};
 use self::epochs::{check_unverified, resolve_missing_epochs};
+use self::walk::Decoder;
 use super::error::ApiError;
 use super::{open_session, quotas, reserve};
 
@@ -41,6 +40,9 @@ pub(super) const RECORDS_MAX: usize = 50_000;
 
 /// One read asks for at most this fraction (1/n) of its memory pool.
 const POOL_SHARE: usize = 8;
+
+/// The size of one read, unless its first batch is larger.
+const READ_BYTES: usize = 1 << 20;
 
 /// Where to read one partition.
 #[derive(Clone, Debug)]
@@ -366,4 +368,30 @@ fn failure(
         | FetchError::Corrupt => 503,
     };
     ApiError::new(code, format_args!("cannot read partition {partition} of {topic}: {error}"))
+}
+
+/// Reads the stored batches of a partition, for a caller that also needs its control batches.
+///
+/// Returns the batches at `position` with their memory; the last may be partial. It waits for the
+/// caller's quota for up to `wait`, but not for records.
+pub(crate) async fn read_batches(
+    session: &Session,
+    position: &Position,
+    wait: Duration,
+    stopping: &Shutdown,
+) -> Result<(Vec<u8>, BytePermit), ApiError> {
+    let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
+    let bytes_max = READ_BYTES.min(pool_bytes / POOL_SHARE);
+    let options = ReadOptions::immediate(usize::MAX, bytes_max, Isolation::ReadUncommitted);
+    let session = &open_session(session, session.caller().principal.clone());
+    let fetched = loop {
+        match fetch(session, slice::from_ref(position), &options, Duration::ZERO).await? {
+            Some(mut fetched) => break fetched.remove(0)?,
+            None => await_quota(session, wait, stopping).await?,
+        }
+    };
+    let memory = reserve(session, Pool::DecodedRequests, fetched.records.len).await?;
+    let batches = off_thread(move || fetched.records.load()).await;
+    let failure = |error| ApiError::new(503, format!("cannot read {}: {error}", position.topic));
+    Ok((batches.map_err(failure)?, memory))
 }

@@ -17,8 +17,7 @@ use highwater_types::{Offset, PartitionIndex};
 
 use super::Schedule;
 use crate::error::ApiError;
-use crate::read::batches::read_batches;
-use crate::read::{OFFSET_OUT_OF_RANGE, Position, ReadOptions, find_offset, read};
+use crate::read::{OFFSET_OUT_OF_RANGE, Position, ReadOptions, find_offset, read, read_batches};
 use crate::reserve;
 
 /// The time that one request may spend on reading.

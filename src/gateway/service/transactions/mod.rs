@@ -35,8 +35,8 @@ pub use self::inspect::{ChosenTransaction, Described, ListQuery};
 use self::journal::Stored;
 pub(crate) use self::outcome::end_and_wait;
 pub use self::send::{Sent, TopicRecord};
+use super::BackgroundTasks;
 use super::error::ApiError;
-use super::tasks::BackgroundTasks;
 
 /// The error codes.
 const NOT_FOUND: u32 = 40410;

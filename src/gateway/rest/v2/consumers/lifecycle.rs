@@ -13,15 +13,13 @@ use highwater_env::{Random, SystemRandom};
 use highwater_gateway_service::consumer::{ConsumerOptions, OffsetReset};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path};
-use highwater_gateway_service::http::links::{Encoded, RootUrl};
-use highwater_gateway_service::http::reply;
+use highwater_gateway_service::http::reply::{self, Encoded, RootUrl};
 use highwater_log::Isolation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::instances::{Instance, Key};
-use super::{InstancePath, Proxy};
-use crate::v2::format::{EmbeddedFormat, response_type};
+use super::{Instance, InstancePath, Key, Proxy};
+use crate::v2::{EmbeddedFormat, response_type};
 
 /// Confluent's code.
 const INVALID_CONFIG: u32 = 42204;

@@ -14,9 +14,8 @@ use highwater_types::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::instances::InUse;
-use super::{ConsumerPartitions, InstancePath, PARTITION_BYTES, partition};
-use crate::v2::format::response_type;
+use super::{ConsumerPartitions, InUse, InstancePath, PARTITION_BYTES, partition};
+use crate::v2::response_type;
 
 // A misspelled `offsets` must not commit everything.
 #[derive(Debug, Deserialize, ToSchema)]

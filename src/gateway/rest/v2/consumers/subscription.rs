@@ -9,9 +9,8 @@ use highwater_gateway_service::http::reply;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::instances::InUse;
-use super::{ConsumerPartitions, InstancePath, PARTITION_BYTES, TopicAndPartition};
-use crate::v2::format::response_type;
+use super::{ConsumerPartitions, InUse, InstancePath, PARTITION_BYTES, TopicAndPartition};
+use crate::v2::response_type;
 
 /// It has one of its two fields.
 #[derive(Debug, Deserialize, ToSchema)]

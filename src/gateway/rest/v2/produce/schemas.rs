@@ -12,10 +12,8 @@ use highwater_gateway_service::error::ApiError;
 use highwater_log::{RecordPart, Route, SchemaId};
 use highwater_security::acl::Operation;
 
-use super::Target;
-use super::record_list::{Entry, RecordList};
-use super::request::{GivenSchema, Parsed, in_record};
-use super::response::SchemaIds;
+use super::request::{Entry, GivenSchema, Parsed, RecordList, in_record};
+use super::{SchemaIds, Target};
 
 /// Confluent's codes.
 const KEY_SCHEMA_MISSING: u32 = 42201;

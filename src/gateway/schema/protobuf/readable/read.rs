@@ -13,8 +13,8 @@ use super::{
 use crate::error::InvalidRecord;
 use crate::limits::{Output, TreeSize, descend};
 use crate::protobuf::codec::{first_message, read_indexes};
-use crate::protobuf::fields::{Fields, Occurrence, content, read_content, wire_type};
-use crate::protobuf::{Model, renaming};
+use crate::protobuf::wire::{Fields, Occurrence, content, read_content, wire_type};
+use crate::protobuf::{Model, link};
 use crate::scalar::{quote, show_base64, show_float};
 use crate::varint::{read_unsigned, read_zigzag};
 
@@ -110,7 +110,7 @@ impl Reader<'_> {
     ) -> Result<(), InvalidRecord> {
         self.size.add_values(of.fields().len())?;
         for field in of.fields() {
-            let name = renaming::original(field.name());
+            let name = link::original_name(field.name());
             let occurrences = fields.of(&field);
             let is_absent = occurrences.is_empty() && field.supports_presence();
             if is_absent && field.cardinality() == Cardinality::Required {
@@ -242,7 +242,7 @@ fn scalar(kind: &Kind, mut content: &[u8]) -> Result<String, InvalidRecord> {
 fn symbol(of: &EnumDescriptor, number: i32) -> String {
     match of.get_value(number) {
         Some(_) if of.full_name() == NULL_VALUE => "null".to_owned(),
-        Some(value) => quote(renaming::original(value.name())),
+        Some(value) => quote(link::original_name(value.name())),
         None => number.to_string(),
     }
 }

@@ -1,15 +1,13 @@
 //! The messages of Google and Confluent that stand for one date, time, duration or number.
 
-use jiff::Timestamp as Instant;
-use jiff::civil;
+use jiff::{Timestamp as Instant, civil};
 use prost::Message;
 use prost_reflect::MessageDescriptor;
 use prost_reflect::prost_types::{Duration, FieldMask, Timestamp};
 
 use crate::document::Json;
 use crate::error::InvalidRecord;
-use crate::logical::scaled::{self, Bounds};
-use crate::logical::{Temporal, Unit, nanos_of};
+use crate::logical::{Bounds, Temporal, Unit, nanos_of, parse_decimal, show_decimal};
 use crate::scalar::quote;
 
 const SECOND_NANOS: i128 = 1_000_000_000;
@@ -101,7 +99,7 @@ impl Special {
             }
             Self::Decimal => {
                 let Decimal { value, scale, .. } = Decimal::decode(bytes).ok()?;
-                return scaled::show(&value, scale).ok();
+                return show_decimal(&value, scale).ok();
             }
         };
         Some(quote(&text))
@@ -143,7 +141,7 @@ impl Special {
                     .encode_to_vec()
             }
             Self::Decimal => {
-                let decimal = scaled::parse(json, Bounds::default())?;
+                let decimal = parse_decimal(json, Bounds::default())?;
                 let precision = decimal.precision as u32;
                 Decimal { value: decimal.unscaled, precision, scale: decimal.scale }.encode_to_vec()
             }

@@ -17,8 +17,8 @@ use crate::document::{Json, Member};
 use crate::error::InvalidRecord;
 use crate::limits::TreeSize;
 use crate::protobuf::codec::{indexes, message_or_first};
-use crate::protobuf::fields::{Fields, wire_type};
-use crate::protobuf::{Model, renaming};
+use crate::protobuf::wire::{Fields, wire_type};
+use crate::protobuf::{Model, link};
 use crate::scalar::{base64, float, integer};
 use crate::varint::write_zigzag;
 
@@ -110,7 +110,7 @@ fn members<'j>(
     work: &mut TreeSize,
 ) -> Result<Vec<u8>, InvalidRecord> {
     work.add_values(of.fields().len())?;
-    let named = |field: FieldDescriptor| (renaming::original(field.name()).to_owned(), field);
+    let named = |field: FieldDescriptor| (link::original_name(field.name()).to_owned(), field);
     let fields: HashMap<_, _> = of.fields().map(named).collect();
     let mut encoded = BTreeMap::new();
     // By the oneof of a field, or else by its number.
@@ -264,7 +264,7 @@ fn enum_number(of: &EnumDescriptor, json: &Json<'_>) -> Result<i32, InvalidRecor
         Json::Number(digits) => digits.parse().ok(),
         Json::String(name) => of
             .get_value_by_name(name)
-            .or_else(|| of.get_value_by_name(&renaming::renamed(name, of.path().last()?)))
+            .or_else(|| of.get_value_by_name(&link::renamed(name, of.path().last()?)))
             .map(|value| value.number()),
         _ => None,
     };
