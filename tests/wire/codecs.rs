@@ -2,10 +2,11 @@
 //! captured from Kafka.
 
 use bytes::{Bytes, BytesMut};
+use highwater_broker::session::{Node, TopicRef};
 use highwater_env::{Random, SeededRandom};
-use highwater_kafka::codec::fetch::{FetchHead, FetchPartition, FetchResponse, LeaderEndpoint};
+use highwater_kafka::codec::fetch::{FetchHead, FetchPartition, FetchResponse};
 use highwater_kafka::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
-use highwater_kafka::codec::{LeaderIdAndEpoch, TopicKey, id_from_wire, id_to_wire};
+use highwater_kafka::codec::{LeaderIdAndEpoch, id_from_wire, id_to_wire};
 use highwater_kafka::{ErrorCode, Response, ResponsePart};
 use highwater_log::{AbortedTransaction, Part, Slice};
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
@@ -79,8 +80,8 @@ impl Dice {
 }
 
 /// Identifies a topic by id or by name.
-fn topic_key(name: &str, id: Uuid, by_id: bool) -> TopicKey<'_> {
-    if by_id { TopicKey::Id(id) } else { TopicKey::Name(name) }
+fn topic_key(name: &str, id: Uuid, by_id: bool) -> TopicRef<'_> {
+    if by_id { TopicRef::Id(id) } else { TopicRef::Name(name) }
 }
 
 fn message_name(name: &str) -> messages::TopicName {
@@ -405,21 +406,21 @@ fn fetch_responses_of_every_version_match_the_generated_encoder() {
         }
         let id = dice.i32();
         let host = dice.text();
-        let port = dice.i32();
+        let port = dice.i32() as u16;
         let rack = dice.text();
         let rack = dice.flip().then_some(rack.as_str());
-        let leader = LeaderEndpoint { id: BrokerId::new(id), host: &host, port, rack };
+        let leader = Node { id: BrokerId::new(id), host: &host, port, rack };
         let leader = dice.flip().then_some(leader);
         if leader.is_some() && version >= 16 {
             let endpoint = fetch_response::NodeEndpoint::default()
                 .with_node_id(id.into())
                 .with_host(StrBytes::from_string(host.clone()))
-                .with_port(port)
+                .with_port(port.into())
                 .with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned())));
             theirs = theirs.with_node_endpoints(vec![endpoint]);
         }
         assert_eq!(
-            flatten(&ours.finish_with_leader(leader)),
+            flatten(&ours.finish_with_leaders(leader.as_slice())),
             encode(&theirs, version),
             "v{version}"
         );

@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_broker::fetch_sessions::{
     PartitionFetchParams, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
-use highwater_broker::session::{FetchOptions, Session};
+use highwater_broker::session::{FetchOptions, Session, TopicRef};
 use highwater_broker::{FetchError, Fetched, Reader, ResponsePermit, SessionFetched};
 use highwater_env::Pool;
 use highwater_log::Isolation;
@@ -21,7 +21,7 @@ use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartitio
 use super::shared::leader_hints::LeaderHints;
 use super::shared::{duplicates, read_errors};
 use crate::codec::fetch::{FetchHead, FetchPartition as PartitionData, FetchResponse};
-use crate::codec::{self, LeaderIdAndEpoch, TopicKey};
+use crate::codec::{self, LeaderIdAndEpoch};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::blocking;
 use crate::{ErrorCode, Outcome, Response};
@@ -144,7 +144,7 @@ fn invalid_isolation_response(version: i16, body: &FetchRequest) -> Response {
     let partitions = body.topics.iter().map(|topic| topic.partitions.len()).sum();
     let mut response = FetchResponse::new(version, head, body.topics.len(), partitions);
     for topic in &body.topics {
-        response.topic(TopicKey::Name(&topic.topic), topic.partitions.len());
+        response.topic(TopicRef::Name(&topic.topic), topic.partitions.len());
         for requested in &topic.partitions {
             let failed = PartitionData::failed(PartitionIndex::new(requested.partition), error);
             response.partition(&PartitionData { aborted: Some(&[]), ..failed }, Default::default());
@@ -229,7 +229,7 @@ impl Responder {
             let run = topic_runs(sent.as_slice()).next().map_or(0, <[_]>::len);
             for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
                 if place == 0 {
-                    response.topic(topic_key(&partition.topic), run);
+                    response.topic((&partition.topic).into(), run);
                 }
                 match result {
                     Ok(fetched) => write_partition(&mut response, &partition, fetched),
@@ -318,11 +318,4 @@ fn write_partition(response: &mut FetchResponse, partition: &SessionPartition, f
 /// The runs of consecutive partitions with the same topic. Each run is one topic entry.
 fn topic_runs<T>(sent: &[(SessionPartition, T)]) -> impl Iterator<Item = &[(SessionPartition, T)]> {
     sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic)
-}
-
-fn topic_key(topic: &SessionTopic) -> TopicKey<'_> {
-    match topic {
-        SessionTopic::Name(name) => TopicKey::Name(name),
-        SessionTopic::Id(id) => TopicKey::Id(*id),
-    }
 }

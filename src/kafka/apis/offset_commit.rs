@@ -2,7 +2,7 @@
 //!
 //! Results are in request order; Kafka puts unknown partitions first.
 
-use highwater_broker::session::{Denied, MetadataView};
+use highwater_broker::session::{Denied, MetadataView, TopicRef};
 use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
@@ -13,7 +13,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
 use crate::ErrorCode;
-use crate::codec::{self, TopicKey};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
 
@@ -62,11 +62,11 @@ fn remove_unknown(
     all
 }
 
-fn key(topic: &OffsetCommitRequestTopic, version: i16) -> TopicKey<'_> {
+fn key(topic: &OffsetCommitRequestTopic, version: i16) -> TopicRef<'_> {
     if version >= TOPIC_IDS_FROM {
-        TopicKey::Id(codec::id_from_wire(topic.topic_id))
+        TopicRef::Id(codec::id_from_wire(topic.topic_id))
     } else {
-        TopicKey::Name(&topic.name)
+        TopicRef::Name(&topic.name)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Results are in request order; Kafka puts unknown partitions first.
 
-use highwater_broker::session::MetadataView;
+use highwater_broker::session::{MetadataView, TopicRef};
 use highwater_coordinator::groups::requests;
 use highwater_security::acl::{Operation, Resource};
 use kafka_protocol::messages::offset_delete_response::{
@@ -13,7 +13,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use super::shared::requested_topics::RequestedTopic;
 use super::shared::{denials, groups};
 use crate::ErrorCode;
-use crate::codec::{self, TopicKey};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
 
@@ -47,7 +47,7 @@ fn remove_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Ve
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let requested = RequestedTopic::resolve(Ok(metadata), TopicKey::Name(&topic.name), indices);
+        let requested = RequestedTopic::resolve(Ok(metadata), TopicRef::Name(&topic.name), indices);
         requested.retain_existing(&mut topic.partitions);
         if requested.is_in_response() {
             all.push(requested);

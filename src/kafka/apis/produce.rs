@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use highwater_broker::session::{ProduceOptions, ProduceRequestError, Session};
+use highwater_broker::session::{ProduceOptions, ProduceRequestError, Session, TopicRef};
 use highwater_broker::{
     Acks, PartitionAppendError, ProduceError, ProduceTransaction, Produced, Step,
 };
@@ -20,8 +20,6 @@ use smallvec::SmallVec;
 
 use super::shared::append_errors;
 use super::shared::leader_hints::LeaderHints;
-use super::shared::requested_topics::topic_ref;
-use crate::codec::TopicKey;
 use crate::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{Disconnect, ErrorCode, Outcome, Response};
@@ -39,7 +37,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body = ProduceRequest::parse(request.body.clone(), request.version)
         .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))?;
     let partitions = body.topics().flat_map(|topic| {
-        let key = topic_ref(topic.topic);
+        let key = topic.topic;
         topic.partitions().map(move |partition| (key, partition.index))
     });
     // If a new partition rejected a producer's first batch and accepted its second, which may have
@@ -98,7 +96,7 @@ fn produce(
             let records = partition.records.map(|records| body.share(records));
             (partition.index, records.unwrap_or_default())
         });
-        (topic_ref(topic.topic), partitions)
+        (topic.topic, partitions)
     });
     request.session.produce(options, topics)
 }
@@ -141,13 +139,11 @@ fn transaction(request: &RequestContext, body: &ProduceRequest) -> Option<Produc
 }
 
 /// The error code for a missing or denied partition. An unknown topic id has a code of its own.
-fn unknown_partition_code(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
+fn unknown_partition_code(session: &Session, topic: TopicRef<'_>) -> ErrorCode {
     match topic {
-        _ if !session.allows_topic(Operation::Write, topic_ref(topic)) => {
-            ErrorCode::TopicAuthorizationFailed
-        }
-        TopicKey::Id(id) if !session.metadata().has_topic_id(id) => ErrorCode::UnknownTopicId,
-        TopicKey::Id(_) | TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
+        _ if !session.allows_topic(Operation::Write, topic) => ErrorCode::TopicAuthorizationFailed,
+        TopicRef::Id(id) if !session.metadata().has_topic_id(id) => ErrorCode::UnknownTopicId,
+        TopicRef::Id(_) | TopicRef::Name(_) => ErrorCode::UnknownTopicOrPartition,
     }
 }
 
@@ -195,19 +191,19 @@ impl RequestedPartitions {
     fn of(body: &ProduceRequest) -> Self {
         let requested = |topic: crate::codec::produce::TopicData<'_>| RequestedTopic {
             key: match topic.topic {
-                TopicKey::Name(name) => OwnedKey::Name(name.into()),
-                TopicKey::Id(id) => OwnedKey::Id(id),
+                TopicRef::Name(name) => OwnedKey::Name(name.into()),
+                TopicRef::Id(id) => OwnedKey::Id(id),
             },
             partitions: topic.partitions().map(|partition| partition.index).collect(),
         };
         Self(body.topics().map(requested).collect())
     }
 
-    fn topics(&self) -> impl Iterator<Item = (TopicKey<'_>, usize, PartitionIndices<'_>)> {
+    fn topics(&self) -> impl Iterator<Item = (TopicRef<'_>, usize, PartitionIndices<'_>)> {
         self.0.iter().map(|topic| {
             let key = match &topic.key {
-                OwnedKey::Name(name) => TopicKey::Name(name),
-                OwnedKey::Id(id) => TopicKey::Id(*id),
+                OwnedKey::Name(name) => TopicRef::Name(name),
+                OwnedKey::Id(id) => TopicRef::Id(*id),
             };
             let indices: PartitionIndices<'_> = Box::new(topic.partitions.iter().copied());
             (key, topic.partitions.len(), indices)
@@ -219,7 +215,7 @@ type PartitionIndices<'a> = Box<dyn Iterator<Item = PartitionIndex> + 'a>;
 
 fn topics(
     body: &ProduceRequest,
-) -> impl Iterator<Item = (TopicKey<'_>, usize, impl Iterator<Item = PartitionIndex>)> {
+) -> impl Iterator<Item = (TopicRef<'_>, usize, impl Iterator<Item = PartitionIndex>)> {
     body.topics().map(|topic| {
         (topic.topic, topic.partitions, topic.partitions().map(|partition| partition.index))
     })
@@ -234,7 +230,7 @@ struct Responder<'a> {
 impl Responder<'_> {
     fn encode<'t, I>(
         &self,
-        topics: impl Iterator<Item = (TopicKey<'t>, usize, I)>,
+        topics: impl Iterator<Item = (TopicRef<'t>, usize, I)>,
         topic_count: usize,
         partition_count: usize,
         produced: &Produced,
@@ -256,7 +252,7 @@ impl Responder<'_> {
 
     fn response<'t, I>(
         &self,
-        topics: impl Iterator<Item = (TopicKey<'t>, usize, I)>,
+        topics: impl Iterator<Item = (TopicRef<'t>, usize, I)>,
         topic_count: usize,
         partition_count: usize,
         produced: &Produced,
@@ -283,7 +279,7 @@ impl Responder<'_> {
         &self,
         response: &mut ProduceResponse,
         hints: &mut LeaderHints<'_>,
-        key: TopicKey<'_>,
+        key: TopicRef<'_>,
         index: PartitionIndex,
         error: &ProduceError,
     ) {
@@ -298,15 +294,14 @@ impl Responder<'_> {
             .map(|(position, reason)| (*position, Some(reason.as_str())))
             .collect();
         let message = has_message(error, code).then(|| error.to_string());
-        let log_start = match self.request.session.log_start_offset_for_write(topic_ref(key), index)
-        {
+        let log_start = match self.request.session.log_start_offset_for_write(key, index) {
             Some(offset) if reports_log_start_offset(error) => offset,
             _ => Offset::NONE,
         };
         let has_moved =
             code == ErrorCode::NotLeaderOrFollower && self.request.session.leaders_can_move();
         response.partition(&PartitionResponse {
-            current_leader: has_moved.then(|| hints.leader(topic_ref(key), index)).flatten(),
+            current_leader: has_moved.then(|| hints.leader(key, index)).flatten(),
             record_errors: &records,
             error_message: message.as_deref(),
             log_start,

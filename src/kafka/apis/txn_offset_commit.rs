@@ -3,7 +3,7 @@
 //! From version 5, the commit adds the group to the transaction implicitly. Version 6 identifies
 //! topics by id. Results are in request order; Kafka puts unknown partitions first.
 
-use highwater_broker::session::{Denied, MetadataView};
+use highwater_broker::session::{Denied, MetadataView, TopicRef};
 use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
-use crate::codec::{self, TopicKey};
+use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome};
 
@@ -52,9 +52,9 @@ fn remove_unknown(
     let mut all = Vec::with_capacity(commit.topics.len());
     commit.topics.retain_mut(|topic| {
         let key = if version >= TOPIC_IDS_FROM {
-            TopicKey::Id(codec::id_from_wire(topic.topic_id))
+            TopicRef::Id(codec::id_from_wire(topic.topic_id))
         } else {
-            TopicKey::Name(&topic.name)
+            TopicRef::Name(&topic.name)
         };
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
         let requested = RequestedTopic::resolve(metadata, key, indices);

@@ -1,10 +1,11 @@
 //! Fetch (1): a zero-copy writer for response versions 4-18. Requests use the generated decoder.
 
+use highwater_broker::session::{Node, TopicRef};
 use highwater_log::{AbortedTransaction, Slice};
 use highwater_types::wire::Writer;
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
-use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
+use super::{LeaderIdAndEpoch, ResponseCursor, write_endpoints_tag};
 use crate::ErrorCode;
 use crate::handler::{Response, ResponsePart};
 
@@ -13,9 +14,6 @@ const FLEXIBLE_FROM: i16 = 12;
 
 /// The first version with leader endpoints.
 const LEADER_ENDPOINTS_FROM: i16 = 16;
-
-/// The initial buffer size for a leader endpoint.
-const LEADER_ENDPOINT_BYTES: usize = 64;
 
 /// The top-level fields of a Fetch response.
 #[derive(Clone, Copy, Debug)]
@@ -66,35 +64,6 @@ impl FetchPartition<'_> {
     }
 }
 
-/// The address of a leader named in `current_leader` (since version 16; KIP-951).
-#[derive(Clone, Copy, Debug)]
-pub struct LeaderEndpoint<'a> {
-    pub id: BrokerId,
-    pub host: &'a str,
-    pub port: i32,
-    pub rack: Option<&'a str>,
-}
-
-/// Writes the tagged fields that end a Fetch or Produce response.
-pub(super) fn write_endpoints(writer: &mut Writer, leaders: &[LeaderEndpoint<'_>]) {
-    if leaders.is_empty() {
-        return writer.tag_count(0);
-    }
-    let mut endpoints = Writer::new(leaders.len() * LEADER_ENDPOINT_BYTES, true);
-    endpoints.len(Some(leaders.len()));
-    for leader in leaders {
-        endpoints.int32(leader.id.get());
-        endpoints.text(Some(leader.host));
-        endpoints.int32(leader.port);
-        endpoints.text(leader.rack);
-        endpoints.tag_count(0);
-    }
-    let endpoints = endpoints.into_inner();
-    writer.tag_count(1);
-    writer.tag(0, endpoints.len() as u32);
-    writer.raw(&endpoints);
-}
-
 /// Writes a Fetch response. For each topic, call [`FetchResponse::topic`] and then add its
 /// partitions.
 #[derive(Debug)]
@@ -128,12 +97,8 @@ impl FetchResponse {
     }
 
     /// Starts a topic with `partitions` partitions.
-    pub fn topic(&mut self, topic: TopicKey<'_>, partitions: usize) {
-        topic.write(&mut self.writer);
-        self.writer.len(Some(partitions));
-        if self.progress.topic(partitions) {
-            self.writer.tag_count(0);
-        }
+    pub fn topic(&mut self, topic: TopicRef<'_>, partitions: usize) {
+        self.progress.topic(&mut self.writer, topic, partitions);
     }
 
     /// Adds the next partition. `records` may be empty but is never encoded as null, which clients
@@ -148,24 +113,18 @@ impl FetchResponse {
             self.response.parts.push(ResponsePart::Records(records));
         }
         self.tags(partition);
-        if self.progress.partition() {
-            self.writer.tag_count(0);
-        }
+        self.progress.partition(&mut self.writer);
     }
 
     pub fn finish(self) -> Response {
-        self.finish_with_leader(None)
+        self.finish_with_leaders(&[])
     }
 
-    /// Finishes the response, including the endpoint of `leader` if there is one.
-    pub fn finish_with_leader(self, leader: Option<LeaderEndpoint<'_>>) -> Response {
-        self.finish_with_leaders(leader.as_slice())
-    }
-
-    pub(crate) fn finish_with_leaders(mut self, leaders: &[LeaderEndpoint<'_>]) -> Response {
+    /// From version 16, the response has the addresses of `leaders` (KIP-951).
+    pub fn finish_with_leaders(mut self, leaders: &[Node<'_>]) -> Response {
         self.progress.finish();
         let leaders = if self.version >= LEADER_ENDPOINTS_FROM { leaders } else { &[] };
-        write_endpoints(&mut self.writer, leaders);
+        write_endpoints_tag(&mut self.writer, leaders);
         let tail = self.writer.into_inner();
         if !tail.is_empty() {
             self.response.parts.push(ResponsePart::Inline(tail));

@@ -9,14 +9,15 @@ pub(super) mod share_requests;
 pub mod store_requests;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_broker::session::{Node, TopicRef};
 use highwater_log::Isolation;
 use highwater_types::wire::{Malformed, TEXT_BYTES_MAX, Writer};
-use highwater_types::{BrokerId, LeaderEpoch, TopicId, Uuid};
+use highwater_types::{BrokerId, LeaderEpoch, Uuid};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
+pub(super) use self::convert::truncate_topic_name;
+pub use self::convert::{broker, brokers, names, optional_text, topic_name};
 use super::handler::{Disconnect, Outcome, Response};
-pub(super) use convert::truncate_topic_name;
-pub use convert::{broker, brokers, names, optional_text, topic_name};
 
 /// Decodes a body that the guard has validated. The message's strings and bytes are slices that
 /// keep the whole frame alive, so copy whatever is retained.
@@ -152,22 +153,6 @@ pub fn isolation(level: i8) -> Option<Isolation> {
     }
 }
 
-/// A topic in a request: by name, or by id in the latest versions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum TopicKey<'a> {
-    Name(&'a str),
-    Id(TopicId),
-}
-
-impl TopicKey<'_> {
-    fn write(self, writer: &mut Writer) {
-        match self {
-            Self::Name(name) => writer.text(Some(name)),
-            Self::Id(id) => writer.uuid(id),
-        }
-    }
-}
-
 /// The current leader of a partition, returned with NOT_LEADER_OR_FOLLOWER (KIP-951).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderIdAndEpoch {
@@ -185,8 +170,37 @@ impl LeaderIdAndEpoch {
     }
 }
 
-/// Tracks the topics and partitions written to a response. It reports where a struct ends, and
-/// asserts that the announced counts are met, since the client could not parse the response
+/// Writes the tagged fields that end a Fetch or Produce response.
+fn write_endpoints_tag(writer: &mut Writer, leaders: &[Node<'_>]) {
+    const ENDPOINT_BYTES: usize = 64;
+    if leaders.is_empty() {
+        return writer.tag_count(0);
+    }
+    let mut endpoints = Writer::new(leaders.len() * ENDPOINT_BYTES, true);
+    write_endpoints(&mut endpoints, leaders.iter());
+    let endpoints = endpoints.into_inner();
+    writer.tag_count(1);
+    writer.tag(0, endpoints.len() as u32);
+    writer.raw(&endpoints);
+}
+
+/// Writes the addresses of the leaders that a response names (KIP-951).
+pub(crate) fn write_endpoints<'a>(
+    writer: &mut Writer,
+    leaders: impl ExactSizeIterator<Item = &'a Node<'a>>,
+) {
+    writer.len(Some(leaders.len()));
+    for leader in leaders {
+        writer.int32(leader.id.get());
+        writer.text(Some(leader.host));
+        writer.int32(leader.port.into());
+        writer.text(leader.rack);
+        writer.tag_count(0);
+    }
+}
+
+/// Tracks the topics and partitions written to a response. It ends the struct of each topic,
+/// and asserts that the announced counts are met, since the client could not parse the response
 /// otherwise.
 #[derive(Debug)]
 struct ResponseCursor {
@@ -199,22 +213,31 @@ impl ResponseCursor {
         Self { topics_left: topics, partitions_left: 0 }
     }
 
-    /// Starts a topic. Returns true if it has no partitions.
-    fn topic(&mut self, partitions: usize) -> bool {
+    /// Starts a topic, and ends it if it has no partitions.
+    fn topic(&mut self, writer: &mut Writer, topic: TopicRef<'_>, partitions: usize) {
         assert!(
             self.topics_left > 0 && self.partitions_left == 0,
             "more topics than announced, or the previous topic is incomplete"
         );
         self.topics_left -= 1;
         self.partitions_left = partitions;
-        partitions == 0
+        match topic {
+            TopicRef::Name(name) => writer.text(Some(name)),
+            TopicRef::Id(id) => writer.uuid(id),
+        }
+        writer.len(Some(partitions));
+        if partitions == 0 {
+            writer.tag_count(0);
+        }
     }
 
-    /// Counts a partition. Returns true if it is the last of its topic.
-    fn partition(&mut self) -> bool {
+    /// Counts a partition that has been written, and ends its topic after the last one.
+    fn partition(&mut self, writer: &mut Writer) {
         assert!(self.partitions_left > 0, "more partitions than announced");
         self.partitions_left -= 1;
-        self.partitions_left == 0
+        if self.partitions_left == 0 {
+            writer.tag_count(0);
+        }
     }
 
     fn finish(&self) {

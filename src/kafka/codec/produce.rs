@@ -5,11 +5,11 @@
 //! no count.
 
 use bytes::Bytes;
+use highwater_broker::session::{Node, TopicRef};
 use highwater_types::wire::{Malformed, Reader, StructReader, WireError, Writer};
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 
-use super::fetch::{LeaderEndpoint, write_endpoints};
-use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
+use super::{LeaderIdAndEpoch, ResponseCursor, write_endpoints_tag};
 use crate::ErrorCode;
 use crate::handler::Response;
 
@@ -38,7 +38,7 @@ pub struct ProduceRequest {
 
 #[derive(Clone, Copy, Debug)]
 pub struct TopicData<'a> {
-    pub topic: TopicKey<'a>,
+    pub topic: TopicRef<'a>,
     pub partitions: usize,
     reader: Reader<'a>,
 }
@@ -123,9 +123,9 @@ fn topic_count(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
 /// Reads a topic up to its first partition.
 fn topic<'a>(reader: &mut Reader<'a>, version: i16) -> Result<TopicData<'a>, Malformed> {
     let topic = if version >= TOPIC_IDS_FROM {
-        TopicKey::Id(reader.uuid()?)
+        TopicRef::Id(reader.uuid()?)
     } else {
-        TopicKey::Name(reader.text()?)
+        TopicRef::Name(reader.text()?)
     };
     // The minimum size of a partition: an index, a length and tagged fields.
     let partitions = reader.elements_not_null(if reader.is_flexible() { 6 } else { 8 })?;
@@ -201,12 +201,8 @@ impl ProduceResponse {
     }
 
     /// Starts a topic with `partitions` partitions.
-    pub fn topic(&mut self, topic: TopicKey<'_>, partitions: usize) {
-        topic.write(&mut self.writer);
-        self.writer.len(Some(partitions));
-        if self.progress.topic(partitions) {
-            self.writer.tag_count(0);
-        }
+    pub fn topic(&mut self, topic: TopicRef<'_>, partitions: usize) {
+        self.progress.topic(&mut self.writer, topic, partitions);
     }
 
     /// Adds the next partition of the topic.
@@ -235,9 +231,7 @@ impl ProduceResponse {
             }
             _ => writer.tag_count(0),
         }
-        if self.progress.partition() {
-            self.writer.tag_count(0);
-        }
+        self.progress.partition(&mut self.writer);
     }
 
     pub fn finish(self, throttle_ms: i32) -> Response {
@@ -247,11 +241,14 @@ impl ProduceResponse {
     pub(crate) fn finish_with_leaders(
         mut self,
         throttle_ms: i32,
-        leaders: &[LeaderEndpoint<'_>],
+        leaders: &[Node<'_>],
     ) -> Response {
         self.progress.finish();
         self.writer.int32(throttle_ms);
-        write_endpoints(&mut self.writer, if self.version >= LEADER_FROM { leaders } else { &[] });
+        write_endpoints_tag(
+            &mut self.writer,
+            if self.version >= LEADER_FROM { leaders } else { &[] },
+        );
         Response::from(self.writer.into_inner())
     }
 }
@@ -298,8 +295,8 @@ mod tests {
     #[test]
     fn the_throttle_time_is_found_before_the_endpoints_of_the_leaders() {
         let id = BrokerId::new(2);
-        let name = TopicKey::Name("t");
-        for (version, topic) in [(10, name), (13, TopicKey::Id(TopicId::ZERO))] {
+        let name = TopicRef::Name("t");
+        for (version, topic) in [(10, name), (13, TopicRef::Id(TopicId::ZERO))] {
             let mut response = ProduceResponse::new(version, 1, 1);
             response.topic(topic, 1);
             response.partition(&PartitionResponse {
@@ -307,7 +304,7 @@ mod tests {
                 current_leader: Some(LeaderIdAndEpoch { id, epoch: LeaderEpoch::new(3) }),
                 ..PartitionResponse::failed(PartitionIndex::new(0), ErrorCode::NotLeaderOrFollower)
             });
-            let leader = LeaderEndpoint { id, host: "host", port: 9092, rack: None };
+            let leader = Node { id, host: "host", port: 9092, rack: None };
             let mut parts = response.finish_with_leaders(0, &[leader]).parts;
             let Some(ResponsePart::Inline(body)) = parts.first_mut() else { panic!("no body") };
             let start = throttle_position(body, version).unwrap();

@@ -6,7 +6,6 @@ use highwater_broker::session::{MetadataView, Node, Session, TopicRef};
 use highwater_types::{BrokerId, PartitionIndex};
 
 use crate::codec::LeaderIdAndEpoch;
-use crate::codec::fetch::LeaderEndpoint;
 
 /// The leaders that one response names.
 pub(in crate::apis) struct LeaderHints<'a> {
@@ -37,17 +36,9 @@ impl<'a> LeaderHints<'a> {
     }
 
     /// The endpoints of the leaders named so far.
-    pub(in crate::apis) fn endpoints(&self) -> Vec<LeaderEndpoint<'_>> {
+    pub(in crate::apis) fn endpoints(&self) -> Vec<Node<'_>> {
         let Some(metadata) = &self.metadata else { return Vec::new() };
         let topology = self.session.topology(metadata);
-        let nodes = self.named.iter().filter_map(|id| topology.node(*id));
-        nodes
-            .map(|Node { id, host, port, rack }| LeaderEndpoint {
-                id,
-                host,
-                port: port.into(),
-                rack,
-            })
-            .collect()
+        self.named.iter().filter_map(|id| topology.node(*id)).collect()
     }
 }

@@ -7,7 +7,7 @@ use highwater_security::acl::Operation;
 use highwater_types::PartitionIndex;
 
 use crate::ErrorCode;
-use crate::codec::{self, TopicKey};
+use crate::codec;
 
 /// One topic of a request, resolved against the metadata.
 #[derive(Debug)]
@@ -25,15 +25,14 @@ impl RequestedTopic {
     /// `metadata` is an error if the request is denied as a whole.
     pub(crate) fn resolve(
         metadata: Result<&MetadataView, Denied>,
-        key: TopicKey<'_>,
+        key: TopicRef<'_>,
         partitions: impl Iterator<Item = i32>,
     ) -> Self {
-        let found =
-            metadata.and_then(|metadata| metadata.topic_for(Operation::Read, topic_ref(key)));
+        let found = metadata.and_then(|metadata| metadata.topic_for(Operation::Read, key));
         let (topic, not_found) = match (found, key) {
             (Err(denied), _) => (None, denied.into()),
-            (Ok(topic), TopicKey::Name(_)) => (topic, ErrorCode::UnknownTopicOrPartition),
-            (Ok(topic), TopicKey::Id(_)) => (topic, ErrorCode::UnknownTopicId),
+            (Ok(topic), TopicRef::Name(_)) => (topic, ErrorCode::UnknownTopicOrPartition),
+            (Ok(topic), TopicRef::Id(_)) => (topic, ErrorCode::UnknownTopicId),
         };
         let error = |index| match topic {
             Some(topic) => partition_error(topic, index),
@@ -44,8 +43,8 @@ impl RequestedTopic {
             (Some(topic), _) => {
                 (codec::topic_name(topic.name.as_str()), codec::id_to_wire(topic.id))
             }
-            (None, TopicKey::Name(name)) => (codec::topic_name(name), uuid::Uuid::nil()),
-            (None, TopicKey::Id(id)) => (codec::topic_name(""), codec::id_to_wire(id)),
+            (None, TopicRef::Name(name)) => (codec::topic_name(name), uuid::Uuid::nil()),
+            (None, TopicRef::Id(id)) => (codec::topic_name(""), codec::id_to_wire(id)),
         };
         Self { name, id, partitions, exists: topic.is_some() }
     }
@@ -75,13 +74,5 @@ fn partition_error(topic: &Topic, index: i32) -> Option<ErrorCode> {
     match topic.partition(PartitionIndex::new(index)) {
         Some(_) => None,
         None => Some(ErrorCode::UnknownTopicOrPartition),
-    }
-}
-
-/// Converts a topic as the codec reads it into a topic as the session takes it.
-pub(crate) fn topic_ref(key: TopicKey<'_>) -> TopicRef<'_> {
-    match key {
-        TopicKey::Name(name) => TopicRef::Name(name),
-        TopicKey::Id(id) => TopicRef::Id(id),
     }
 }

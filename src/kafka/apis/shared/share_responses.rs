@@ -15,7 +15,7 @@ use highwater_types::wire::Writer;
 
 use crate::codec::share_requests::Decoded;
 use crate::handler::ResponsePart;
-use crate::{ErrorCode, Outcome, Response};
+use crate::{ErrorCode, Outcome, Response, codec};
 
 /// A response with more bytes than this, excluding records, is charged to the budget until it is
 /// sent.
@@ -149,14 +149,7 @@ impl Encoder<'_> {
     }
 
     fn finish(mut self) -> Response {
-        self.writer.len(Some(self.leaders.len()));
-        for &Node { id, host, port, rack } in self.leaders.values() {
-            self.writer.int32(id.get());
-            self.writer.text(Some(host));
-            self.writer.int32(port.into());
-            self.writer.text(rack);
-            self.writer.tag_count(0);
-        }
+        codec::write_endpoints(&mut self.writer, self.leaders.values());
         self.writer.tag_count(0);
         self.response.parts.push(ResponsePart::Inline(self.writer.into_inner()));
         self.response
