@@ -18,9 +18,7 @@ use crate::{ErrorCode, codec};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AlterClientQuotasRequest = request.decode()?;
-    let version = request.version;
-    let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::serial_message(request.session, version, bytes, move |session| {
+    Ok(blocking::change(request, move |session| {
         AlterClientQuotasResponse::default().with_entries(alter(session, &body))
     }))
 }

@@ -13,11 +13,9 @@ use crate::responses::blocking;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AlterConfigsRequest = request.decode()?;
-    let RequestContext { version, session, body: frame, .. } = request;
-    let bytes = blocking::estimate_from_request(frame.len());
     let mode = config_changes::mode(body.validate_only);
     let changes: Vec<RequestedChange> = body.resources.iter().map(requested_change).collect();
-    Ok(blocking::serial_message(session, version, bytes, move |session| {
+    Ok(blocking::change(request, move |session| {
         let results = config_changes::apply(session, changes, mode);
         let responses = results.into_iter().map(response).collect();
         AlterConfigsResponse::default().with_responses(responses)

@@ -36,10 +36,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         |topic| &mut topic.partitions,
         |partition| partition.partition_index,
     );
-    let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::serial_message(request.session, request.version, bytes, move |session| {
-        respond(session, &body)
-    }))
+    Ok(blocking::change(request, move |session| respond(session, &body)))
 }
 
 fn respond(

@@ -21,10 +21,7 @@ use crate::{ErrorCode, codec};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
-    let version = request.version;
-    let session = request.session.clone();
-    let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::serial_message(session, version, bytes, move |session| respond(session, &body)))
+    Ok(blocking::change(request, move |session| respond(session, &body)))
 }
 
 fn respond(session: &Session, body: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {

@@ -20,11 +20,7 @@ use crate::{ErrorCode, codec};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AlterUserScramCredentialsRequest = request.decode()?;
-    let version = request.version;
-    let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::serial_message(request.session, version, bytes, move |session| {
-        respond(session, &body)
-    }))
+    Ok(blocking::change(request, move |session| respond(session, &body)))
 }
 
 fn respond(

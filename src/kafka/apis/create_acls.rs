@@ -13,15 +13,14 @@ use crate::responses::blocking;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: CreateAclsRequest = request.decode()?;
-    let RequestContext { version, session, body: frame, .. } = request;
-    let editor = match session.edit_acls() {
+    let version = request.version;
+    let editor = match request.session.edit_acls() {
         Ok(editor) => editor,
         Err(error) => {
             return Ok(codec::respond(&response(vec![Err(error); body.creations.len()]), version));
         }
     };
-    let bytes = blocking::estimate_from_request(frame.len());
-    Ok(blocking::serial_message(session, version, bytes, move |_| {
+    Ok(blocking::change(request, move |_| {
         response(editor.create(body.creations.iter().map(acl).collect()))
     }))
 }

@@ -21,13 +21,12 @@ const THROTTLED_FROM: i16 = 3;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: CreatePartitionsRequest = request.decode()?;
-    let RequestContext { version, session, body: frame, .. } = request;
-    let bytes = blocking::estimate_from_request(frame.len());
+    let version = request.version;
     let command = CreatePartitions {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(growth).collect(),
     };
-    Ok(blocking::serial_message(session, version, bytes, move |session| {
+    Ok(blocking::change(request, move |session| {
         let TopicChanges { outcomes, throttled, denied } =
             session.create_partitions(command, over_quota(version, THROTTLED_FROM));
         let results = outcomes

@@ -19,10 +19,9 @@ const THROTTLED_FROM: i16 = 5;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DeleteTopicsRequest = request.decode()?;
-    let RequestContext { version, session, body: frame, .. } = request;
-    let bytes = blocking::estimate_from_request(frame.len());
+    let version = request.version;
     let topics_to_delete = topics_to_delete(&body);
-    Ok(blocking::serial_message(session, version, bytes, move |session| {
+    Ok(blocking::change(request, move |session| {
         let TopicChanges { outcomes, throttled, denied } =
             session.delete_topics(topics_to_delete, over_quota(version, THROTTLED_FROM));
         let results =

@@ -11,8 +11,7 @@ use highwater_broker::fetch_sessions::{
     PartitionFetchParams, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
 use highwater_broker::session::{FetchOptions, Session, TopicRef};
-use highwater_broker::{FetchError, Fetched, Reader, ResponsePermit, SessionFetched};
-use highwater_env::Pool;
+use highwater_broker::{FetchError, Fetched, Reader, SessionFetched};
 use highwater_log::Isolation;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use kafka_protocol::messages::FetchRequest;
@@ -23,7 +22,7 @@ use super::shared::{duplicates, read_errors};
 use crate::codec::fetch::{FetchHead, FetchPartition as PartitionData, FetchResponse};
 use crate::codec::{self, LeaderIdAndEpoch};
 use crate::request::{HandlerResult, RequestContext};
-use crate::responses::blocking;
+use crate::responses::{blocking, charge_if_large};
 use crate::{ErrorCode, Outcome, Response};
 
 /// The first version with fetch sessions.
@@ -39,10 +38,6 @@ const LEADER_FROM: i16 = 16;
 /// The most partitions that are read on an async thread.
 const PARTITIONS_INLINE_MAX: usize = 2_048;
 
-/// A response with more bytes than this, excluding records, is charged to the budget until it is
-/// sent.
-const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
-
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, body, session, .. } = request;
     let body: FetchRequest = codec::decode_body(body, version)?;
@@ -52,13 +47,12 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         Ok(fetch) => fetch,
         Err(error) => return Ok(Outcome::Ready(session_error_response(version, error))),
     };
-    let all_unknown = || {
-        fetch.partitions.iter().all(|(partition, _)| !session.exists_for_read(reader, partition))
-    };
     let isolation = match isolation {
         Some(isolation) => isolation,
         // Kafka only fails on an invalid isolation level once it has a partition to read.
-        None if all_unknown() => Isolation::ReadUncommitted,
+        None if fetch.partitions.iter().all(|(key, _)| !session.exists_for_read(reader, key)) => {
+            Isolation::ReadUncommitted
+        }
         None => return Ok(Outcome::Ready(invalid_isolation_response(version, &body))),
     };
     let options = FetchOptions {
@@ -189,20 +183,12 @@ struct Responder {
 
 impl Responder {
     fn response(&self, fetched: Result<SessionFetched, SessionError>) -> Response {
-        let response = match fetched {
-            Ok(fetched) => {
-                self.count_by_rack(&fetched);
-                self.encode(fetched.session_id, fetched.partitions)
-            }
+        let fetched = match fetched {
+            Ok(fetched) => fetched,
             Err(error) => return session_error_response(self.version, error),
         };
-        if response.unaccounted_len() <= UNCOUNTED_BYTES_MAX {
-            return response;
-        }
-        // A small request in a large fetch session has no admission permit that could cover its
-        // response.
-        let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
-        response.with_permit(ResponsePermit::of(permit))
+        self.count_by_rack(&fetched);
+        charge_if_large(&self.session, self.encode(fetched.session_id, fetched.partitions))
     }
 
     fn count_by_rack(&self, fetched: &SessionFetched) {
@@ -303,13 +289,12 @@ impl Responder {
 }
 
 fn write_partition(response: &mut FetchResponse, partition: &SessionPartition, fetched: Fetched) {
-    let diverging = fetched.diverging.map(|epoch_end| (epoch_end.epoch, epoch_end.end));
     let data = PartitionData {
         high_watermark: fetched.high_watermark,
         last_stable_offset: fetched.last_stable_offset,
         log_start: fetched.log_start,
         aborted: fetched.aborted.as_deref(),
-        diverging_epoch: diverging,
+        diverging_epoch: fetched.diverging.map(|epoch_end| (epoch_end.epoch, epoch_end.end)),
         ..PartitionData::failed(partition.partition, ErrorCode::None)
     };
     response.partition(&data, fetched.records);

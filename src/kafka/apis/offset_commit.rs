@@ -2,9 +2,10 @@
 //!
 //! Results are in request order; Kafka puts unknown partitions first.
 
+use std::iter::repeat;
+
 use highwater_broker::session::{Denied, MetadataView, TopicRef};
 use highwater_coordinator::groups::requests;
-use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -12,7 +13,6 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
-use crate::ErrorCode;
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
@@ -27,15 +27,18 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let requested = remove_unknown(&mut body, metadata.as_ref().map_err(|denied| *denied), version);
     if body.topics.is_empty() {
         // With nothing to commit, the group is not validated.
-        return Ok(codec::respond(&response(&requested, || 0), version));
+        return Ok(codec::respond(&response(&requested, repeat(0)), version));
     }
     let group = body.group_id.clone();
     let command = requests::CommitOffsets(groups::call(&request, body));
     let committed = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         match committed.await {
-            Ok(committed) => merged(&requested, &committed),
-            Err(code) => response(&requested, || code.number()),
+            Ok(committed) => {
+                let results = committed.topics.iter().flat_map(|topic| &topic.partitions);
+                response(&requested, results.map(|result| result.error_code))
+            }
+            Err(code) => response(&requested, repeat(code.number())),
         }
     }))
 }
@@ -49,9 +52,12 @@ fn remove_unknown(
 ) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
-        let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let requested = RequestedTopic::resolve(metadata, key(topic, version), indices);
-        requested.retain_existing(&mut topic.partitions);
+        let id = TopicRef::Id(codec::id_from_wire(topic.topic_id));
+        let key = if version >= TOPIC_IDS_FROM { id } else { TopicRef::Name(&topic.name) };
+        let requested =
+            RequestedTopic::resolve(metadata, key, &mut topic.partitions, |partition| {
+                partition.partition_index
+            });
         topic.name = requested.name.clone();
         topic.topic_id = requested.id;
         if requested.is_in_response() {
@@ -62,22 +68,10 @@ fn remove_unknown(
     all
 }
 
-fn key(topic: &OffsetCommitRequestTopic, version: i16) -> TopicRef<'_> {
-    if version >= TOPIC_IDS_FROM {
-        TopicRef::Id(codec::id_from_wire(topic.topic_id))
-    } else {
-        TopicRef::Name(&topic.name)
-    }
-}
-
-/// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(requested: &[RequestedTopic], committed: &OffsetCommitResponse) -> OffsetCommitResponse {
-    let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut next = || codes.next().map(|partition| partition.error_code);
-    response(requested, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
-}
-
-fn response(requested: &[RequestedTopic], mut code: impl FnMut() -> i16) -> OffsetCommitResponse {
+fn response(
+    requested: &[RequestedTopic],
+    mut codes: impl Iterator<Item = i16>,
+) -> OffsetCommitResponse {
     let partition = |(index, code)| {
         OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
     };
@@ -85,7 +79,7 @@ fn response(requested: &[RequestedTopic], mut code: impl FnMut() -> i16) -> Offs
         OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.id)
-            .with_partitions(topic.codes(&mut code).map(partition).collect())
+            .with_partitions(topic.codes(&mut codes).map(partition).collect())
     });
     OffsetCommitResponse::default().with_topics(topics.collect())
 }

@@ -12,7 +12,6 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::shared::requested_topics::RequestedTopic;
 use super::shared::{denials, groups};
-use crate::ErrorCode;
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
@@ -46,9 +45,11 @@ fn failed(code: i16) -> OffsetDeleteResponse {
 fn remove_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
-        let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let requested = RequestedTopic::resolve(Ok(metadata), TopicRef::Name(&topic.name), indices);
-        requested.retain_existing(&mut topic.partitions);
+        let key = TopicRef::Name(&topic.name);
+        let requested =
+            RequestedTopic::resolve(Ok(metadata), key, &mut topic.partitions, |partition| {
+                partition.partition_index
+            });
         if requested.is_in_response() {
             all.push(requested);
         }
@@ -62,18 +63,15 @@ fn merged(requested: &[RequestedTopic], deleted: &OffsetDeleteResponse) -> Offse
     if deleted.error_code != 0 {
         return failed(deleted.error_code);
     }
-    let mut codes = deleted.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut next = || {
-        let code = codes.next().map(|partition| partition.error_code);
-        code.unwrap_or(ErrorCode::UnknownServerError.number())
-    };
+    let results = deleted.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut codes = results.map(|result| result.error_code);
     let partition = |(index, code)| {
         OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(code)
     };
     let topics = requested.iter().map(|topic| {
         OffsetDeleteResponseTopic::default()
             .with_name(topic.name.clone())
-            .with_partitions(topic.codes(&mut next).map(partition).collect())
+            .with_partitions(topic.codes(&mut codes).map(partition).collect())
     });
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }

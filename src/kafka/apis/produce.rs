@@ -20,6 +20,7 @@ use smallvec::SmallVec;
 
 use super::shared::append_errors;
 use super::shared::leader_hints::LeaderHints;
+use crate::codec::malformed;
 use crate::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{Disconnect, ErrorCode, Outcome, Response};
@@ -34,8 +35,7 @@ const ABORTABLE_FROM: i16 = 11;
 const TRANSACTION_V2_FROM: i16 = 12;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body = ProduceRequest::parse(request.body.clone(), request.version)
-        .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))?;
+    let body = ProduceRequest::parse(request.body.clone(), request.version).map_err(malformed)?;
     let partitions = body.topics().flat_map(|topic| {
         let key = topic.topic;
         topic.partitions().map(move |partition| (key, partition.index))

@@ -3,6 +3,8 @@
 //! From version 5, the commit adds the group to the transaction implicitly. Version 6 identifies
 //! topics by id. Results are in request order; Kafka puts unknown partitions first.
 
+use std::iter::repeat;
+
 use highwater_broker::session::{Denied, MetadataView, TopicRef};
 use highwater_coordinator::groups::requests;
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -14,7 +16,7 @@ use super::shared::groups;
 use super::shared::requested_topics::RequestedTopic;
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{ErrorCode, Outcome};
+use crate::responses::coordinators;
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 6;
@@ -29,17 +31,19 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         remove_unknown(&mut commit, version, metadata.as_ref().map_err(|denied| *denied));
     if commit.topics.is_empty() {
         // With nothing to commit, neither the group nor the producer is validated.
-        return Ok(codec::encode(&response(&requested, || 0), version).into());
+        return Ok(codec::respond(&response(&requested, repeat(0)), version));
     }
     let command = requests::CommitInTransaction(groups::call(&request, commit));
     let committed = groups::send(&request.session, &group, command);
-    Ok(Outcome::Later(Box::pin(async move {
-        let message = match committed.await {
-            Ok(committed) => merged(&requested, &committed),
-            Err(code) => response(&requested, || code.number()),
-        };
-        codec::encode(&message, version)
-    })))
+    Ok(coordinators::later(version, async move {
+        match committed.await {
+            Ok(committed) => {
+                let results = committed.topics.iter().flat_map(|topic| &topic.partitions);
+                response(&requested, results.map(|result| result.error_code))
+            }
+            Err(code) => response(&requested, repeat(code.number())),
+        }
+    }))
 }
 
 /// Removes unknown partitions from the request and sets the names of the remaining topics. Returns
@@ -51,14 +55,12 @@ fn remove_unknown(
 ) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(commit.topics.len());
     commit.topics.retain_mut(|topic| {
-        let key = if version >= TOPIC_IDS_FROM {
-            TopicRef::Id(codec::id_from_wire(topic.topic_id))
-        } else {
-            TopicRef::Name(&topic.name)
-        };
-        let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let requested = RequestedTopic::resolve(metadata, key, indices);
-        requested.retain_existing(&mut topic.partitions);
+        let id = TopicRef::Id(codec::id_from_wire(topic.topic_id));
+        let key = if version >= TOPIC_IDS_FROM { id } else { TopicRef::Name(&topic.name) };
+        let requested =
+            RequestedTopic::resolve(metadata, key, &mut topic.partitions, |partition| {
+                partition.partition_index
+            });
         topic.name = requested.name.clone();
         if requested.is_in_response() {
             all.push(requested);
@@ -68,22 +70,12 @@ fn remove_unknown(
     all
 }
 
-/// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(
-    requested: &[RequestedTopic],
-    committed: &TxnOffsetCommitResponse,
-) -> TxnOffsetCommitResponse {
-    let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut next = || codes.next().map(|partition| partition.error_code);
-    response(requested, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
-}
-
 fn response(
     requested: &[RequestedTopic],
-    mut code: impl FnMut() -> i16,
+    mut codes: impl Iterator<Item = i16>,
 ) -> TxnOffsetCommitResponse {
     let topics = requested.iter().map(|topic| {
-        let partitions = topic.codes(&mut code).map(|(index, code)| {
+        let partitions = topic.codes(&mut codes).map(|(index, code)| {
             TxnOffsetCommitResponsePartition::default()
                 .with_partition_index(index)
                 .with_error_code(code)

@@ -22,10 +22,7 @@ const RESULTS_UNTIL: i16 = 1;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: UpdateFeaturesRequest = request.decode()?;
     let version = request.version;
-    let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::serial_message(request.session, version, bytes, move |session| {
-        respond(session, &body, version)
-    }))
+    Ok(blocking::change(request, move |session| respond(session, &body, version)))
 }
 
 fn respond(

@@ -12,8 +12,8 @@ use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::wire::{Malformed, Reader, Writer};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-use super::malformed;
 use crate::apis::shared::read_errors;
+use crate::codec::malformed;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, Response};
 

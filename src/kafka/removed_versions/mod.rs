@@ -9,19 +9,17 @@
 //! Produce and Fetch are not covered, since their old versions need message conversion.
 
 use bytes::BytesMut;
+use highwater_broker::off_thread;
 use highwater_types::wire::{Malformed, Reader, Writer};
 
-use crate::handler::Disconnect;
+use crate::api_table::{Api, Route};
+use crate::codec::malformed;
+use crate::handler::{Disconnect, Outcome, Response, ResponsePart};
+use crate::request::{Handler, HandlerResult, RequestContext};
 
 #[rustfmt::skip] // One field per line, with its name.
 mod generated;
 mod list_offsets;
-
-use highwater_broker::off_thread;
-
-use super::api_table::{Api, Route};
-use super::handler::{Outcome, Response, ResponsePart};
-use super::request::{Handler, HandlerResult, RequestContext};
 
 /// The longest response that is rewritten on an async thread.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -153,10 +151,6 @@ fn rewrite(rules: &[Rule], mut input: Reader<'_>, flexible: bool) -> Result<Byte
     let mut output = Writer::new(input.remaining(), flexible);
     copy_struct(rules, &mut input, &mut output).map_err(malformed)?;
     Ok(output.into_inner())
-}
-
-fn malformed(error: Malformed) -> Disconnect {
-    Disconnect(format!("malformed body: {error}"))
 }
 
 fn copy_struct(rules: &[Rule], from: &mut Reader<'_>, to: &mut Writer) -> Result<(), Malformed> {

@@ -5,8 +5,6 @@
 //! everything use the memory of only a few. `bytes` is an estimate of the memory needed to build
 //! the response. Once it is built, the reservation is resized to its actual size.
 //!
-//! Running a handler and its deferred work on the blocking pool.
-//!
 //! The futures of an [`Outcome`] build and encode the response when they are polled. To keep that
 //! off the async threads, each poll runs as a job on the blocking pool. No thread is held between
 //! polls.
@@ -19,6 +17,7 @@ use kafka_protocol::protocol::Encodable;
 use super::oversized;
 use crate::codec;
 use crate::handler::{Disconnect, Outcome, Response};
+use crate::request::RequestContext;
 
 /// Response memory per request byte when the response mirrors the request. The generated structs
 /// are larger than their encoding.
@@ -46,6 +45,16 @@ where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
     Outcome::Later(Box::pin(run_with_permits(session, bytes, work)))
+}
+
+/// Like [`serial`], for a response with one element for each element of `request`.
+pub fn change<M, F>(request: RequestContext, work: F) -> Outcome
+where
+    M: Encodable,
+    F: FnOnce(&Session) -> M + Send + 'static,
+{
+    let bytes = estimate_from_request(request.body.len());
+    serial_message(request.session, request.version, bytes, work)
 }
 
 /// Like [`serial`], for work that returns a message to encode.
@@ -85,12 +94,9 @@ where
         let _permit = permit;
         work(&session).map(|response| response.with_permit(memory))
     });
-    match job.await {
-        Ok(job) => job,
-        // The panic has already been logged. Close the connection so that the client does not wait
-        // forever.
-        Err(_) => Err(Disconnect("the request handler panicked".to_owned())),
-    }
+    // A panic has already been logged. Close the connection so that the client does not wait
+    // forever.
+    job.await.map_err(|_| Disconnect("the request handler panicked".to_owned()))?
 }
 
 /// Calls `handler` on the blocking pool; the futures of its outcome are polled there too.

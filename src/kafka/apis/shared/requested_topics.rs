@@ -2,12 +2,10 @@
 //! the request goes to the coordinator.
 
 use highwater_broker::session::{Denied, MetadataView, TopicRef};
-use highwater_metadata::Topic;
 use highwater_security::acl::Operation;
 use highwater_types::PartitionIndex;
 
-use crate::ErrorCode;
-use crate::codec;
+use crate::{ErrorCode, codec};
 
 /// One topic of a request, resolved against the metadata.
 #[derive(Debug)]
@@ -22,23 +20,27 @@ pub(crate) struct RequestedTopic {
 }
 
 impl RequestedTopic {
-    /// `metadata` is an error if the request is denied as a whole.
-    pub(crate) fn resolve(
+    /// Removes the rejected ones from the topic's `partitions` in the request. `metadata` is an
+    /// error if the request is denied as a whole.
+    pub(crate) fn resolve<P>(
         metadata: Result<&MetadataView, Denied>,
         key: TopicRef<'_>,
-        partitions: impl Iterator<Item = i32>,
+        partitions: &mut Vec<P>,
+        index_of: fn(&P) -> i32,
     ) -> Self {
         let found = metadata.and_then(|metadata| metadata.topic_for(Operation::Read, key));
         let (topic, not_found) = match (found, key) {
             (Err(denied), _) => (None, denied.into()),
-            (Ok(topic), TopicRef::Name(_)) => (topic, ErrorCode::UnknownTopicOrPartition),
-            (Ok(topic), TopicRef::Id(_)) => (topic, ErrorCode::UnknownTopicId),
+            (Ok(None), TopicRef::Id(_)) => (None, ErrorCode::UnknownTopicId),
+            (Ok(topic), _) => (topic, ErrorCode::UnknownTopicOrPartition),
         };
-        let error = |index| match topic {
-            Some(topic) => partition_error(topic, index),
-            None => Some(not_found),
-        };
-        let partitions = partitions.map(|index| (index, error(index))).collect();
+        let mut requested = Vec::with_capacity(partitions.len());
+        partitions.retain(|partition| {
+            let index = index_of(partition);
+            let state = topic.and_then(|topic| topic.partition(PartitionIndex::new(index)));
+            requested.push((index, state.is_none().then_some(not_found)));
+            state.is_some()
+        });
         let (name, id) = match (topic, key) {
             (Some(topic), _) => {
                 (codec::topic_name(topic.name.as_str()), codec::id_to_wire(topic.id))
@@ -46,7 +48,7 @@ impl RequestedTopic {
             (None, TopicRef::Name(name)) => (codec::topic_name(name), uuid::Uuid::nil()),
             (None, TopicRef::Id(id)) => (codec::topic_name(""), codec::id_to_wire(id)),
         };
-        Self { name, id, partitions, exists: topic.is_some() }
+        Self { name, id, partitions: requested, exists: topic.is_some() }
     }
 
     /// Kafka omits an existing topic from the response if the request lists none of its partitions.
@@ -54,25 +56,15 @@ impl RequestedTopic {
         !self.exists || !self.partitions.is_empty()
     }
 
-    /// Removes the rejected partitions from `partitions`, which must be this topic's list in the
-    /// request.
-    pub(crate) fn retain_existing<P>(&self, partitions: &mut Vec<P>) {
-        let mut errors = self.partitions.iter();
-        partitions.retain(|_| matches!(errors.next(), Some((_, None))));
-    }
-
-    /// The error code of each partition: its own if it was rejected, otherwise the next one from
-    /// `codes`.
-    pub(crate) fn codes(&self, mut codes: impl FnMut() -> i16) -> impl Iterator<Item = (i32, i16)> {
-        self.partitions
-            .iter()
-            .map(move |(index, error)| (*index, error.map_or_else(&mut codes, ErrorCode::number)))
-    }
-}
-
-fn partition_error(topic: &Topic, index: i32) -> Option<ErrorCode> {
-    match topic.partition(PartitionIndex::new(index)) {
-        Some(_) => None,
-        None => Some(ErrorCode::UnknownTopicOrPartition),
+    /// The index and error code of each partition: its own if it was rejected, otherwise the next
+    /// of the coordinator's `results`, which are in request order.
+    pub(crate) fn codes(
+        &self,
+        results: &mut impl Iterator<Item = i16>,
+    ) -> impl Iterator<Item = (i32, i16)> {
+        self.partitions.iter().map(move |&(index, error)| match error {
+            Some(error) => (index, error.number()),
+            None => (index, results.next().unwrap_or(ErrorCode::UnknownServerError.number())),
+        })
     }
 }

@@ -3,23 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use highwater_broker::Step;
 use highwater_broker::session::{MetadataView, Node, Session, TopicRef, Topology};
 use highwater_broker::share::{
     AcknowledgeError, SharePartitionError, SharePartitionResponse, ShareRequestError,
     ShareResponse, TopicIdPartition,
 };
-use highwater_broker::{ResponsePermit, Step};
-use highwater_env::Pool;
 use highwater_types::BrokerId;
 use highwater_types::wire::Writer;
 
 use crate::codec::share_requests::Decoded;
 use crate::handler::ResponsePart;
+use crate::responses::charge_if_large;
 use crate::{ErrorCode, Outcome, Response, codec};
-
-/// A response with more bytes than this, excluding records, is charged to the budget until it is
-/// sent.
-const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 /// The initial buffer size for the top-level fields, and for each partition.
 const HEAD_BYTES: usize = 32;
@@ -66,13 +62,7 @@ fn encode(
         encoder.writer.int32(lock_duration_ms);
     }
     encoder.topics(partitions);
-    let response = encoder.finish();
-    if response.unaccounted_len() <= UNCOUNTED_BYTES_MAX {
-        return response;
-    }
-    // A small request in a large session has no admission permit that could cover its response.
-    let permit = session.memory_pool(Pool::DecodedRequests).empty_permit();
-    response.with_permit(ResponsePermit::of(permit))
+    charge_if_large(session, encoder.finish())
 }
 
 struct Encoder<'a> {
