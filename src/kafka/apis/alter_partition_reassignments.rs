@@ -12,7 +12,7 @@ use highwater_broker::session::{
     Denied, FactorChange, MetadataView, Reassignment, ReassignmentError, Session, TopicRef,
 };
 use highwater_security::acl::Operation;
-use highwater_types::{BrokerId, PartitionIndex};
+use highwater_types::PartitionIndex;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -97,10 +97,7 @@ fn reassign_in_cluster(session: &Session, body: &AlterPartitionReassignmentsRequ
     let reassignments = requested(body).map(|(topic, partition)| Reassignment {
         topic,
         partition: PartitionIndex::new(partition.partition_index),
-        replicas: partition
-            .replicas
-            .as_ref()
-            .map(|ids| ids.iter().map(|id| BrokerId::new(id.0)).collect()),
+        replicas: partition.replicas.as_deref().map(codec::brokers_from_wire),
     });
     let factor_change = match body.allow_replication_factor_change {
         true => FactorChange::Allowed,
@@ -178,12 +175,7 @@ fn validate(
         );
         return Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
     }
-    let same = replicas.len() == state.replicas.len()
-        && replicas
-            .iter()
-            .zip(&state.replicas)
-            .all(|(requested, current)| requested.0 == current.get());
-    if same {
+    if codec::brokers_from_wire(replicas) == state.replicas {
         return Ok(());
     }
     let message = match replicas.len() {

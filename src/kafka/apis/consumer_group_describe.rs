@@ -21,11 +21,9 @@ pub(super) const HIDDEN_TOPICS: &str =
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: ConsumerGroupDescribeRequest = request.decode()?;
-    let RequestContext { version, session, .. } = request;
     duplicates::remove(&mut body.group_ids, GroupId::clone);
-    let wants_operations = body.include_authorized_operations;
-    let entries = Groups { wants_operations };
-    Ok(describe_list::respond(&session, version, entries, body.group_ids))
+    let entries = Groups { wants_operations: body.include_authorized_operations };
+    Ok(describe_list::respond(&request.session, request.version, entries, body.group_ids))
 }
 
 struct Groups {
@@ -50,8 +48,13 @@ impl Entries for Groups {
             self.wants_operations.then(|| session.authorized_operations(Resource::group(&group)));
         let session = session.clone();
         Box::pin(async move {
-            let described = unless_hidden(&session, described.await.unwrap_or_else(failed));
-            with_operations(described.with_group_id(group), operations)
+            let mut described = unless_hidden(&session, described.await.unwrap_or_else(failed));
+            if let Some(operations) = operations
+                && described.error_code == 0
+            {
+                described.authorized_operations = operations;
+            }
+            described.with_group_id(group)
         })
     }
 
@@ -71,21 +74,10 @@ fn unless_hidden(session: &Session, group: DescribedGroup) -> DescribedGroup {
         let mut topics = assignment.topic_partitions.iter();
         topics.all(|topic| session.allows(Operation::Describe, Resource::topic(&topic.topic_name)))
     };
-    if group
-        .members
-        .iter()
-        .all(|member| is_visible(&member.assignment) && is_visible(&member.target_assignment))
+    let mut members = group.members.iter();
+    if members.all(|member| is_visible(&member.assignment) && is_visible(&member.target_assignment))
     {
         return group;
     }
     failed(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(HIDDEN_TOPICS.into()))
-}
-
-fn with_operations(group: DescribedGroup, operations: Option<i32>) -> DescribedGroup {
-    if let Some(operations) = operations
-        && group.error_code == 0
-    {
-        return group.with_authorized_operations(operations);
-    }
-    group
 }

@@ -6,7 +6,6 @@
 use highwater_broker::session::{GrowthError, TopicChanges, TopicGrowth};
 use highwater_broker::topics::{CreatePartitions, CreatePartitionsError, Mode, NewPartitions};
 use highwater_metadata::ChangeError;
-use highwater_types::BrokerId;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -32,28 +31,21 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let results = outcomes
             .into_iter()
             .map(result)
-            .chain(throttled.iter().map(|name| rejected(name, THROTTLED)))
-            .chain(denied.iter().map(|name| rejected(name, ErrorCode::TopicAuthorizationFailed)))
+            .chain(throttled.iter().map(|name| with_code(name, THROTTLED)))
+            .chain(denied.iter().map(|name| with_code(name, ErrorCode::TopicAuthorizationFailed)))
             .collect();
         CreatePartitionsResponse::default().with_results(results)
     }))
 }
 
 fn growth(topic: &CreatePartitionsTopic) -> NewPartitions {
-    let replicas = |ids: &[kafka_protocol::messages::BrokerId]| -> Vec<BrokerId> {
-        ids.iter().map(|id| BrokerId::new(id.0)).collect()
-    };
-    NewPartitions {
-        name: topic.name.to_string(),
-        count: topic.count,
-        assignments: topic
-            .assignments
-            .as_ref()
-            .map(|all| all.iter().map(|a| replicas(&a.broker_ids)).collect()),
-    }
+    let assignments = topic.assignments.as_ref().map(|all| {
+        all.iter().map(|assignment| codec::brokers_from_wire(&assignment.broker_ids)).collect()
+    });
+    NewPartitions { name: topic.name.to_string(), count: topic.count, assignments }
 }
 
-fn rejected(name: &str, code: ErrorCode) -> CreatePartitionsTopicResult {
+fn with_code(name: &str, code: ErrorCode) -> CreatePartitionsTopicResult {
     CreatePartitionsTopicResult::default()
         .with_name(codec::topic_name(name))
         .with_error_code(code.number())
@@ -61,18 +53,12 @@ fn rejected(name: &str, code: ErrorCode) -> CreatePartitionsTopicResult {
 }
 
 fn result(outcome: TopicGrowth) -> CreatePartitionsTopicResult {
-    let result = CreatePartitionsTopicResult::default()
-        .with_name(codec::topic_name(&outcome.name))
-        .with_error_message(None);
-    match outcome.result {
-        Ok(()) => result,
+    let Err(error) = outcome.result else { return with_code(&outcome.name, ErrorCode::None) };
+    let result = with_code(&outcome.name, code(&error));
+    match error {
         // Kafka sends no error message in this case.
-        Err(
-            error @ GrowthError::Change(ChangeError::Failed(CreatePartitionsError::UnknownTopic)),
-        ) => result.with_error_code(code(&error).number()),
-        Err(error) => result
-            .with_error_code(code(&error).number())
-            .with_error_message(Some(codec::text(&error.to_string()))),
+        GrowthError::Change(ChangeError::Failed(CreatePartitionsError::UnknownTopic)) => result,
+        _ => result.with_error_message(Some(codec::text(&error.to_string()))),
     }
 }
 

@@ -9,7 +9,7 @@ use highwater_broker::topics::{
 };
 use highwater_config::DescribedConfig;
 use highwater_metadata::ChangeError;
-use highwater_types::{BrokerId, PartitionIndex};
+use highwater_types::PartitionIndex;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
@@ -53,7 +53,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 fn spec(topic: &CreatableTopic) -> TopicSpec {
     let assignments = topic.assignments.iter().map(|assignment| Assignment {
         partition: PartitionIndex::new(assignment.partition_index),
-        replicas: assignment.broker_ids.iter().map(|id| BrokerId::new(id.0)).collect(),
+        replicas: codec::brokers_from_wire(&assignment.broker_ids),
     });
     let configs = topic.configs.iter().map(|config| {
         (config.name.to_string(), config.value.as_ref().map(|value| value.to_string()))
@@ -95,29 +95,23 @@ fn result(
     brokers: usize,
     version: i16,
 ) -> CreatableTopicResult {
-    let named = CreatableTopicResult::default().with_name(codec::topic_name(&outcome.name));
-    match &outcome.result {
-        Ok(created) => with_created(named, created, configs, version),
+    let name = &outcome.name;
+    let created = match &outcome.result {
+        Ok(created) => created,
         Err(error @ ChangeError::Failed(cause)) => {
-            failed(&outcome.name, code(error), &cause.message(brokers))
+            return failed(name, code(error), &cause.message(brokers));
         }
-        Err(error) => failed(&outcome.name, code(error), &error.to_string()),
+        Err(error) => return failed(name, code(error), &error.to_string()),
+    };
+    let mut result =
+        CreatableTopicResult::default().with_name(codec::topic_name(name)).with_error_message(None);
+    if version >= 7 {
+        result.topic_id = codec::id_to_wire(created.id);
     }
-}
-
-fn with_created(
-    result: CreatableTopicResult,
-    created: &CreatedTopic,
-    configs: &impl Fn(&str, &CreatedTopic) -> Option<Vec<DescribedConfig>>,
-    version: i16,
-) -> CreatableTopicResult {
-    let result = result.with_error_message(None);
-    let result =
-        if version >= 7 { result.with_topic_id(codec::id_to_wire(created.id)) } else { result };
     if version < 5 {
         return result;
     }
-    let Some(configs) = configs(&result.name, created) else {
+    let Some(configs) = configs(name, created) else {
         return result.with_topic_config_error_code(DENIED.number()).with_configs(Some(Vec::new()));
     };
     result

@@ -39,17 +39,14 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut topics = body.topics;
     // Kafka omits topics without partitions from the response.
     topics.retain(|topic| !topic.partitions.is_empty());
-    Ok(Outcome::from_step(step, move |deleted| {
-        let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();
-        codec::encode(&response(topics, &deleted), version)
-    }))
+    Ok(Outcome::from_step(step, move |deleted| codec::encode(&response(topics, deleted), version)))
 }
 
 fn response(
     topics: Vec<DeleteRecordsTopic>,
-    deleted: &[Result<Offset, ErrorCode>],
+    deleted: Vec<Result<Offset, LeaderError<DeleteRecordsError>>>,
 ) -> DeleteRecordsResponse {
-    let mut results = deleted.iter();
+    let mut results = deleted.into_iter().map(|result| result.map_err(code));
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(results.by_ref());
         let partitions =
@@ -61,14 +58,11 @@ fn response(
     DeleteRecordsResponse::default().with_topics(topics.collect())
 }
 
-fn partition(index: i32, result: &Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
-    let partition = DeleteRecordsPartitionResult::default().with_partition_index(index);
-    match result {
-        Ok(low_watermark) => partition.with_low_watermark(low_watermark.get()),
-        Err(error) => {
-            partition.with_low_watermark(Offset::NONE.get()).with_error_code(error.number())
-        }
-    }
+fn partition(index: i32, result: Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
+    DeleteRecordsPartitionResult::default()
+        .with_partition_index(index)
+        .with_low_watermark(result.unwrap_or(Offset::NONE).get())
+        .with_error_code(result.err().map_or(0, ErrorCode::number))
 }
 
 fn code(error: LeaderError<DeleteRecordsError>) -> ErrorCode {

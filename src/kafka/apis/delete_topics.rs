@@ -43,8 +43,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 
 /// Versions before 6 have only names.
 fn topics_to_delete(body: &DeleteTopicsRequest) -> Vec<TopicToDelete> {
-    let by_name = |name: String| TopicToDelete { name: Some(name), id: Uuid::ZERO };
-    let named = codec::names(&body.topic_names).into_iter().map(by_name);
+    let names = body.topic_names.iter();
+    let named = names.map(|name| TopicToDelete { name: Some(name.to_string()), id: Uuid::ZERO });
     let by_name_or_id = body.topics.iter().map(|topic| TopicToDelete {
         name: topic.name.as_ref().map(|name| name.to_string()),
         id: codec::id_from_wire(topic.topic_id),

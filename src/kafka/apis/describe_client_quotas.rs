@@ -2,7 +2,7 @@
 //!
 //! The order of entities is stable; Kafka returns them in hash order.
 
-use highwater_broker::session::{Session, StoredQuotas};
+use highwater_broker::session::StoredQuotas;
 use highwater_security::quota::{Filter, FilterComponent, InvalidFilter, Quota};
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
@@ -31,15 +31,11 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     });
     Ok(match Filter::parse(components, body.strict) {
         Ok(filter) => {
-            let bytes = response_bytes(&session, &quotas);
+            let bytes = quotas.bytes().min(session.response_memory().limit_bytes());
             blocking::later(session, bytes, move |_| respond(&quotas, &filter, version))
         }
         Err(error) => failed(code(&error), Some(codec::error_message(&error)), version).into(),
     })
-}
-
-fn response_bytes(session: &Session, quotas: &StoredQuotas) -> usize {
-    quotas.bytes().min(session.response_memory().limit_bytes())
 }
 
 fn respond(quotas: &StoredQuotas, filter: &Filter, version: i16) -> Result<Response, Disconnect> {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::shared::{denials, duplicates};
+use super::shared::duplicates;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::{blocking, oversized};
 use crate::{Disconnect, ErrorCode, Response, codec};
@@ -53,7 +53,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             requested.configuration_keys.clone(),
         )
     });
-    if is_small(&body) {
+    if body.resources.len() <= TOPICS_INLINE_MAX && !body.resources.iter().any(is_broker) {
         return Ok(respond(&request.session, &body, request.version).into());
     }
     let version = request.version;
@@ -64,10 +64,6 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 
 fn response_bytes_max(session: &Session) -> usize {
     RESPONSE_BYTES_MAX.min(session.response_memory().limit_bytes())
-}
-
-fn is_small(body: &DescribeConfigsRequest) -> bool {
-    body.resources.len() <= TOPICS_INLINE_MAX && !body.resources.iter().any(is_broker)
 }
 
 fn is_broker(resource: &DescribeConfigsResource) -> bool {
@@ -85,23 +81,28 @@ fn respond(
 ) -> Result<Response, Disconnect> {
     let requested: Option<Vec<ResourceToDescribe>> = body.resources.iter().map(requested).collect();
     let metadata = session.metadata();
-    let details = ConfigDetails::of(body, version);
     let limit = response_bytes_max(session);
     codec::encode_list(version, FLEXIBLE_FROM, body.resources.len(), |number, bytes_so_far| {
         let resource = &body.resources[number];
         match &requested {
             Some(_) if oversized::exceeds(session, "DescribeConfigs", bytes_so_far, limit) => {
-                oversized_result(resource)
+                let message = "The response would be too large; request fewer resources at a time.";
+                failed(resource, oversized::CODE, message)
             }
             Some(requested) => match session.describe_configs(&metadata, &requested[number]) {
-                Ok(Ok(configs)) => details.resource(resource, &configs),
-                Ok(Err(error)) => failed(resource, &error),
-                Err(denied) => result(resource)
-                    .with_error_code(denials::code(denied))
-                    .with_error_message(denials::message(denied)),
+                Ok(Ok(configs)) => {
+                    let configs = configs.iter().map(|described| config(described, body, version));
+                    described(resource, configs.collect())
+                }
+                // Kafka sends an empty error message in this case.
+                Ok(Err(error @ DescribeConfigError::UnknownTopic)) => {
+                    failed(resource, code(&error), "")
+                }
+                Ok(Err(error)) => failed(resource, code(&error), &error.to_string()),
+                Err(denied) => failed(resource, denied.into(), ErrorCode::from(denied).text()),
             },
             // As in Kafka, one unknown resource type fails the whole request.
-            None => invalid_request(resource),
+            None => failed(resource, ErrorCode::InvalidRequest, ErrorCode::InvalidRequest.text()),
         }
     })
 }
@@ -115,20 +116,6 @@ fn requested(resource: &DescribeConfigsResource) -> Option<ResourceToDescribe> {
     })
 }
 
-fn invalid_request(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-    let code = ErrorCode::InvalidRequest;
-    result(resource)
-        .with_error_code(code.number())
-        .with_error_message(Some(codec::text(code.text())))
-}
-
-fn oversized_result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-    let message = "The response would be too large; request fewer resources at a time.";
-    result(resource)
-        .with_error_code(oversized::CODE.number())
-        .with_error_message(Some(codec::text(message)))
-}
-
 fn result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     DescribeConfigsResult::default()
         .with_error_message(Some(StrBytes::default()))
@@ -138,71 +125,50 @@ fn result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
 
 fn failed(
     resource: &DescribeConfigsResource,
-    error: &DescribeConfigError,
+    code: ErrorCode,
+    message: &str,
 ) -> DescribeConfigsResult {
-    let result = result(resource).with_error_code(code(error).number());
-    match error {
-        // Kafka sends no error message in this case.
-        DescribeConfigError::UnknownTopic => result,
-        error => result.with_error_message(Some(codec::text(&error.to_string()))),
-    }
+    result(resource).with_error_code(code.number()).with_error_message(Some(codec::text(message)))
 }
 
-/// The config details that the client requested and that its version supports.
-struct ConfigDetails {
-    synonyms: bool,
-    kind: bool,
-    documentation: bool,
+fn described(
+    resource: &DescribeConfigsResource,
+    mut configs: Vec<DescribeConfigsResourceResult>,
+) -> DescribeConfigsResult {
+    if resource.resource_type == ResourceType::BrokerLogger.code() {
+        configs.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
+    }
+    if resource.resource_type == ResourceType::ClientMetrics.code() {
+        let default = Source::Default.wire_code();
+        for config in configs.iter_mut().filter(|config| config.config_source != default) {
+            config.config_source = CLIENT_METRICS_SOURCE;
+            config.synonyms.iter_mut().for_each(|synonym| synonym.source = CLIENT_METRICS_SOURCE);
+        }
+    }
+    result(resource).with_configs(configs)
 }
 
-impl ConfigDetails {
-    fn of(body: &DescribeConfigsRequest, version: i16) -> Self {
-        Self {
-            synonyms: body.include_synonyms,
-            kind: version >= 3,
-            documentation: body.include_documentation,
-        }
+/// Has the details that the client requested and that its version supports.
+fn config(
+    config: &DescribedConfig,
+    body: &DescribeConfigsRequest,
+    version: i16,
+) -> DescribeConfigsResourceResult {
+    let documentation = if body.include_documentation { config.doc } else { None };
+    let mut described = DescribeConfigsResourceResult::default()
+        .with_name(codec::text(&config.name))
+        .with_value(codec::optional_text(config.value.as_deref()))
+        .with_read_only(config.read_only)
+        .with_config_source(config.source.wire_code())
+        .with_is_sensitive(config.sensitive)
+        .with_documentation(documentation.map(StrBytes::from_static_str));
+    if body.include_synonyms {
+        described.synonyms = config.synonyms.iter().map(synonym).collect();
     }
-
-    fn resource(
-        &self,
-        requested: &DescribeConfigsResource,
-        configs: &[DescribedConfig],
-    ) -> DescribeConfigsResult {
-        let mut described: Vec<_> = configs.iter().map(|config| self.config(config)).collect();
-        if requested.resource_type == ResourceType::BrokerLogger.code() {
-            described.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
-        }
-        if requested.resource_type == ResourceType::ClientMetrics.code() {
-            let default = Source::Default.wire_code();
-            for config in described.iter_mut().filter(|config| config.config_source != default) {
-                config.config_source = CLIENT_METRICS_SOURCE;
-                config
-                    .synonyms
-                    .iter_mut()
-                    .for_each(|synonym| synonym.source = CLIENT_METRICS_SOURCE);
-            }
-        }
-        result(requested).with_configs(described)
+    if version >= 3 {
+        described.config_type = config.kind.map_or(UNKNOWN_TYPE, Kind::wire_code);
     }
-
-    fn config(&self, config: &DescribedConfig) -> DescribeConfigsResourceResult {
-        let described = DescribeConfigsResourceResult::default()
-            .with_name(codec::text(&config.name))
-            .with_value(codec::optional_text(config.value.as_deref()))
-            .with_read_only(config.read_only)
-            .with_config_source(config.source.wire_code())
-            .with_is_sensitive(config.sensitive);
-        let described = if self.synonyms {
-            described.with_synonyms(config.synonyms.iter().map(synonym).collect())
-        } else {
-            described
-        };
-        let kind = config.kind.map_or(UNKNOWN_TYPE, Kind::wire_code);
-        let described = if self.kind { described.with_config_type(kind) } else { described };
-        let documentation = if self.documentation { config.doc } else { None };
-        described.with_documentation(documentation.map(StrBytes::from_static_str))
-    }
+    described
 }
 
 fn synonym(synonym: &Synonym) -> DescribeConfigsSynonym {

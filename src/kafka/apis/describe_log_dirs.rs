@@ -35,8 +35,7 @@ const UNKNOWN_LAG: i64 = -1;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DescribeLogDirsRequest = request.decode()?;
-    let version = request.version;
-    let session = request.session.clone();
+    let RequestContext { version, session, .. } = request;
     let bytes = match session.cluster_metadata(Operation::Describe) {
         Ok(metadata) => metadata.partition_count() * PARTITION_BYTES,
         Err(denied) => return Ok(denied_response(denied, version).into()),
@@ -53,8 +52,12 @@ fn respond(
     body: &DescribeLogDirsRequest,
     version: i16,
 ) -> Result<Response, Disconnect> {
-    let selection = PartitionSelection::of(body);
-    let directories = match session.describe_log_dirs(|partition| selection.contains(partition)) {
+    let selection = selection(body);
+    let is_selected = |name: &TopicPartition| {
+        let key = (name.topic.as_str(), name.partition.get());
+        selection.as_ref().is_none_or(|selection| selection.contains(&key))
+    };
+    let directories = match session.describe_log_dirs(is_selected) {
         Ok(directories) => directories,
         Err(denied) => return denied_response(denied, version),
     };
@@ -70,28 +73,12 @@ fn denied_response(denied: Denied, version: i16) -> Result<Response, Disconnect>
     codec::encode(&DescribeLogDirsResponse::default().with_error_code(code), version)
 }
 
-enum PartitionSelection<'a> {
-    All,
-    Some(HashSet<(&'a str, i32)>),
-}
-
-impl<'a> PartitionSelection<'a> {
-    fn of(body: &'a DescribeLogDirsRequest) -> Self {
-        let Some(topics) = &body.topics else { return Self::All };
-        let named = topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic.as_str(), index)));
-        Self::Some(named.collect())
-    }
-
-    fn contains(&self, partition: &TopicPartition) -> bool {
-        match self {
-            Self::All => true,
-            Self::Some(selection) => {
-                selection.contains(&(partition.topic.as_str(), partition.partition.get()))
-            }
-        }
-    }
+/// Null selects all partitions.
+fn selection(body: &DescribeLogDirsRequest) -> Option<HashSet<(&str, i32)>> {
+    let topics = body.topics.as_ref()?.iter();
+    let named = topics
+        .flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic.as_str(), index)));
+    Some(named.collect())
 }
 
 fn result(usage: &DirectoryUsage, version: i16) -> DescribeLogDirsResult {

@@ -87,19 +87,17 @@ fn topic_error(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
 
 fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
     let partition = PartitionIndex::new(index);
-    match session.describe_producers(topic, partition) {
-        Ok(producers) => listed(index, &producers),
-        Err(LeaderError::Denied(denied)) => failed(index, denied.into(), None),
-        Err(LeaderError::NotLeader | LeaderError::Failed(DescribeProducersError::NotLeader)) => {
-            failed(index, ErrorCode::NotLeaderOrFollower, None)
-        }
-        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => {
-            failed(index, ErrorCode::UnknownTopicOrPartition, None)
-        }
-        Err(LeaderError::Failed(DescribeProducersError::Storage)) => {
-            failed(index, ErrorCode::KafkaStorageError, None)
-        }
-    }
+    let code = match session.describe_producers(topic, partition) {
+        Ok(producers) => return listed(index, &producers),
+        Err(LeaderError::Denied(denied)) => denied.into(),
+        Err(LeaderError::NotLeader) => ErrorCode::NotLeaderOrFollower,
+        Err(LeaderError::Failed(error)) => match error {
+            DescribeProducersError::NotLeader => ErrorCode::NotLeaderOrFollower,
+            DescribeProducersError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            DescribeProducersError::Storage => ErrorCode::KafkaStorageError,
+        },
+    };
+    failed(index, code, None)
 }
 
 fn listed(index: i32, producers: &[ActiveProducer]) -> PartitionResponse {

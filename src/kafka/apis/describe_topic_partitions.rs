@@ -30,33 +30,20 @@ const ELEMENT_BYTES: usize = 640;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DescribeTopicPartitionsRequest = request.decode()?;
+    let requested = usize::try_from(body.response_partition_limit).unwrap_or(0);
     let page = Page {
         metadata: request.session.metadata(),
         session: request.session.clone(),
-        partitions_max: partitions_max(&request, &body),
+        partitions_max: requested.min(request.session.partitions_per_page_max()).max(1),
     };
     let topics =
         if body.topics.is_empty() { page.metadata.topic_count() } else { body.topics.len() };
     let partitions = page.partitions_max.min(page.metadata.partition_count());
     if topics.max(partitions) <= INLINE_MAX {
-        return Ok(codec::respond(&respond(&page, &body), request.version));
+        return Ok(codec::respond(&page.build(&body), request.version));
     }
     let bytes = (body.topics.len() + partitions) * ELEMENT_BYTES;
-    Ok(blocking::later_message(request.session, request.version, bytes, move |_| {
-        respond(&page, &body)
-    }))
-}
-
-fn partitions_max(request: &RequestContext, body: &DescribeTopicPartitionsRequest) -> usize {
-    let requested = usize::try_from(body.response_partition_limit).unwrap_or(0);
-    requested.min(request.session.partitions_per_page_max()).max(1)
-}
-
-fn respond(page: &Page, body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    match page_start(body) {
-        Ok(start) => page.build(&start, body),
-        Err(InvalidCursor) => invalid_request(body),
-    }
+    Ok(blocking::later_message(request.session, request.version, bytes, move |_| page.build(&body)))
 }
 
 /// The first partition of a page.
@@ -65,26 +52,18 @@ struct PageStart<'a> {
     partition: usize,
 }
 
-/// The cursor has a topic that is not in the request, or a negative partition index.
-struct InvalidCursor;
-
-fn page_start(body: &DescribeTopicPartitionsRequest) -> Result<PageStart<'_>, InvalidCursor> {
-    let Some(cursor) = &body.cursor else { return Ok(PageStart { topic: "", partition: 0 }) };
+/// Returns `None` if the cursor has a topic that is not in the request, or a negative index.
+fn page_start(body: &DescribeTopicPartitionsRequest) -> Option<PageStart<'_>> {
+    let Some(cursor) = &body.cursor else { return Some(PageStart { topic: "", partition: 0 }) };
     let topic = cursor.topic_name.as_str();
     let requested = body.topics.is_empty() || body.topics.iter().any(|t| t.name.as_str() == topic);
-    match usize::try_from(cursor.partition_index) {
-        Ok(partition) if requested => Ok(PageStart { topic, partition }),
-        Ok(_) | Err(_) => Err(InvalidCursor),
-    }
+    let partition = usize::try_from(cursor.partition_index).ok()?;
+    requested.then_some(PageStart { topic, partition })
 }
 
 fn invalid_request(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topic = |topic: &kafka_protocol::messages::TopicName| {
-        DescribeTopicPartitionsResponseTopic::default()
-            .with_error_code(ErrorCode::InvalidRequest.number())
-            .with_name(Some(topic.clone()))
-    };
-    let topics = body.topics.iter().map(|requested| topic(&requested.name)).collect();
+    let code = ErrorCode::InvalidRequest.number();
+    let topics = body.topics.iter().map(|topic| failed(&topic.name, code)).collect();
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
@@ -95,38 +74,35 @@ struct Page {
 }
 
 impl Page {
-    fn build(
-        &self,
-        start: &PageStart<'_>,
-        body: &DescribeTopicPartitionsRequest,
-    ) -> DescribeTopicPartitionsResponse {
+    fn build(&self, body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+        let Some(start) = page_start(body) else { return invalid_request(body) };
         let mut remaining = self.partitions_max;
-        let mut topics = Vec::new();
-        for name in self.names(start, body) {
+        let mut response = DescribeTopicPartitionsResponse::default();
+        for name in self.names(&start, body) {
             if remaining == 0 {
-                return finished(topics, Some(cursor(name, 0)));
+                return response.with_next_cursor(Some(cursor(name, 0)));
             }
             let first = if name == start.topic { start.partition } else { 0 };
             let topic = match self.metadata.topic_for(Operation::Describe, TopicRef::Name(name)) {
                 Ok(Some(topic)) => topic,
                 Ok(None) => {
-                    topics.push(unknown(name, self.operations(name)));
+                    response.topics.push(unknown(name, self.operations(name)));
                     continue;
                 }
                 Err(denied) => {
-                    topics.push(failed(name, denials::code(denied)));
+                    response.topics.push(failed(name, denials::code(denied)));
                     continue;
                 }
             };
             let entry = self.topic(topic, first, remaining);
             let next = first + entry.partitions.len();
             remaining -= entry.partitions.len();
-            topics.push(entry);
+            response.topics.push(entry);
             if next < topic.partitions.len() {
-                return finished(topics, Some(cursor(name, next)));
+                return response.with_next_cursor(Some(cursor(name, next)));
             }
         }
-        finished(topics, None)
+        response
     }
 
     /// The selected topics from `start` onward, sorted by name.
@@ -137,12 +113,8 @@ impl Page {
     ) -> BTreeSet<&'a str> {
         let reached = |name: &&str| *name >= start.topic;
         if body.topics.is_empty() {
-            return self
-                .metadata
-                .topics()
-                .map(|topic| topic.name.as_str())
-                .filter(reached)
-                .collect();
+            let names = self.metadata.topics().map(|topic| topic.name.as_str());
+            return names.filter(reached).collect();
         }
         body.topics.iter().map(|topic| topic.name.as_str()).filter(reached).collect()
     }
@@ -209,11 +181,4 @@ fn cursor(name: &str, partition: usize) -> Cursor {
     Cursor::default()
         .with_topic_name(codec::topic_name(name))
         .with_partition_index(i32::try_from(partition).unwrap_or(i32::MAX))
-}
-
-fn finished(
-    topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    next: Option<Cursor>,
-) -> DescribeTopicPartitionsResponse {
-    DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(next)
 }

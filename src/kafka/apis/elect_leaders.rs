@@ -35,16 +35,14 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let name = |topic: &TopicPartitions| topic.topic.clone();
         duplicates::merge_topics(topics, name, |topic| &mut topic.partitions, |index| *index);
     }
-    let metadata = match request.session.cluster_metadata(Operation::Alter) {
+    let RequestContext { version, session, .. } = request;
+    let metadata = match session.cluster_metadata(Operation::Alter) {
         Ok(metadata) => metadata,
         Err(denied) => {
             let code = ErrorCode::from(denied);
-            let version = request.version;
             return Ok(codec::respond(&failed(&body, code, code.text(), version), version));
         }
     };
-    let version = request.version;
-    let session = request.session.clone();
     let requested: usize =
         body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
     let scans = body.topic_partitions.is_none() && session.leaders_can_move();
@@ -59,8 +57,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             ElectLeadersResponse::default().with_error_code(code)
         }));
     }
-    Ok(blocking::later_message(request.session, version, bytes, move |_| {
-        respond(&body, &metadata, &session, version)
+    Ok(blocking::later_message(session, version, bytes, move |session| {
+        respond(&body, &metadata, session, version)
     }))
 }
 
@@ -145,10 +143,9 @@ impl Election<'_> {
         let leadership = self.session.leadership(state);
         let is_led = leadership.state == LeaderState::Led;
         if !self.session.leaders_can_move() {
-            return if is_led {
-                ErrorCode::ElectionNotNeeded
-            } else {
-                ErrorCode::PreferredLeaderNotAvailable
+            return match is_led {
+                true => ErrorCode::ElectionNotNeeded,
+                false => ErrorCode::PreferredLeaderNotAvailable,
             };
         }
         let view = self.session.topology(self.metadata).partition(topic, state);

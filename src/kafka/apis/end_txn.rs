@@ -4,7 +4,7 @@
 //! transaction.
 
 use highwater_coordinator::transactions::End;
-use highwater_types::{self as types, ProducerIdAndEpoch, TransactionVersion};
+use highwater_types::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
 use super::shared::transactions::{self, SupportedCodes};
@@ -30,11 +30,7 @@ fn end(body: &EndTxnRequest, version: i16) -> End {
     End {
         id: (&**body.transactional_id).into(),
         producer: transactions::producer(body.producer_id.0, body.producer_epoch),
-        outcome: if body.committed {
-            types::TransactionResult::Commit
-        } else {
-            types::TransactionResult::Abort
-        },
+        outcome: if body.committed { TransactionResult::Commit } else { TransactionResult::Abort },
         version: if is_version_2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
     }
 }

@@ -152,20 +152,14 @@ impl CoordinatorNode {
     }
 
     fn key_result(&self, key: StrBytes) -> Coordinator {
+        // Kafka sets a per-key error message only for INVALID_REQUEST.
+        let message = if self.code == ErrorCode::InvalidRequest { self.code.text() } else { "" };
         Coordinator::default()
             .with_key(key)
             .with_node_id(self.id)
             .with_host(self.host.clone())
             .with_port(self.port)
             .with_error_code(self.code.number())
-            .with_error_message(Some(self.key_error_message()))
-    }
-
-    /// Kafka sets a per-key error message only for INVALID_REQUEST.
-    fn key_error_message(&self) -> StrBytes {
-        match self.code {
-            ErrorCode::InvalidRequest => codec::text(self.code.text()),
-            _ => StrBytes::default(),
-        }
+            .with_error_message(Some(message.into()))
     }
 }

@@ -4,7 +4,6 @@
 //! while a subscription exists. As in Kafka, it is served even when it is not advertised.
 
 use highwater_broker::telemetry::{Assignment, TelemetryError};
-use highwater_types::Uuid;
 use kafka_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
@@ -15,7 +14,7 @@ use crate::{Outcome, codec};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: GetTelemetrySubscriptionsRequest = request.decode()?;
-    let instance_id = Uuid::from_bytes(body.client_instance_id.into_bytes());
+    let instance_id = codec::id_from_wire(body.client_instance_id);
     let step = request.session.subscribe_telemetry(&request.client_id, instance_id);
     let version = request.version;
     Ok(Outcome::from_step(step, move |result| codec::encode(&response(result), version)))
@@ -28,7 +27,7 @@ fn response(result: Result<Assignment, TelemetryError>) -> GetTelemetrySubscript
         Err(error) => return response.with_error_code(telemetry::code(&error).number()),
     };
     response
-        .with_client_instance_id(uuid::Uuid::from_bytes(instance_id.to_bytes()))
+        .with_client_instance_id(codec::id_to_wire(instance_id))
         .with_subscription_id(subscription_id)
         .with_accepted_compression_types(CODECS.map(|(id, _)| id).into())
         .with_push_interval_ms(selection.interval.as_millis().try_into().unwrap_or(i32::MAX))

@@ -10,11 +10,10 @@ use crate::responses::coordinators;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: HeartbeatRequest = request.decode()?;
-    let version = request.version;
     let group = body.group_id.clone();
     let command = requests::Heartbeat(groups::call(&request, body));
     let pending = groups::send(&request.session, &group, command);
-    Ok(coordinators::later(version, async move { pending.await.unwrap_or_else(failed) }))
+    Ok(coordinators::later(request.version, async move { pending.await.unwrap_or_else(failed) }))
 }
 
 fn failed(code: ErrorCode) -> HeartbeatResponse {

@@ -26,14 +26,12 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let command = requests::Join(groups::call(&request, body));
     let joined = match groups::try_send(&request.session, &group, command) {
         Ok(joined) => joined,
-        Err(code @ ErrorCode::GroupAuthorizationFailed) => {
-            return Ok(codec::respond(&for_version(failed(code), version), version));
-        }
         Err(code) => {
-            return Ok(codec::respond(
-                &for_version(failed(code).with_member_id(member_id), version),
-                version,
-            ));
+            let mut response = failed(code);
+            if code != ErrorCode::GroupAuthorizationFailed {
+                response.member_id = member_id;
+            }
+            return Ok(codec::respond(&for_version(response, version), version));
         }
     };
     let response = async move { for_version(joined.await.unwrap_or_else(failed), version) };

@@ -46,12 +46,10 @@ impl Listing for Query {
         shard: &ShardView<'_, GroupShard>,
         emit: impl FnMut(ListedGroup),
     ) -> Result<(), ErrorCode> {
-        let matching =
-            shard.machine.summaries(shard.hard).filter(|group| self.filter.matches(group));
-        matching
-            .map(GroupSummary::to_listed_group)
-            .filter(|group| self.is_visible(group))
-            .for_each(emit);
+        let all = shard.machine.summaries(shard.hard);
+        let matching = all.filter(|group| self.filter.matches(group));
+        let listed = matching.map(GroupSummary::to_listed_group);
+        listed.filter(|group| self.is_visible(group)).for_each(emit);
         Ok(())
     }
 

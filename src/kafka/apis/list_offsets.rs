@@ -6,19 +6,18 @@
 use std::collections::HashSet;
 
 use highwater_broker::session::{OffsetLookup, Session};
-use highwater_broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery};
+use highwater_broker::{ListedOffset, ListedOffsets, OffsetQuery};
 use highwater_log::Isolation;
 use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_request::ListOffsetsTopic;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 use super::shared::read_errors;
-use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{ErrorCode, Outcome};
+use crate::{ErrorCode, Outcome, codec};
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
@@ -35,7 +34,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let fails = isolation.is_none()
         && topics.iter().any(|topic| session.topic_for_offsets(&topic.name).is_ok());
     let (lookups, errors) = if fails {
-        (Vec::new(), vec![Some(ErrorCode::UnknownServerError); partition_count(&topics)])
+        let count = topics.iter().map(|topic| topic.partitions.len()).sum();
+        (Vec::new(), vec![Some(ErrorCode::UnknownServerError); count])
     } else {
         let repeated_partitions = remove_duplicates(&mut topics);
         // Kafka omits topics without partitions from the response.
@@ -45,7 +45,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
     let run_lookups = move || session.list_offsets(lookups, isolation);
     Ok(Outcome::after_earlier_responses(run_lookups, move |offsets| {
-        codec::encode(&Results { version, offsets, errors }.response(topics), version)
+        codec::encode(&response(topics, &errors, &offsets, version), version)
     }))
 }
 
@@ -54,10 +54,6 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 fn isolation(body: &ListOffsetsRequest) -> Option<Isolation> {
     let level = codec::isolation(body.isolation_level)?;
     Some(if body.replica_id.0 == CONSUMER { level } else { Isolation::ReadUncommitted })
-}
-
-fn partition_count(topics: &[ListOffsetsTopic]) -> usize {
-    topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
 /// Returns a lookup for each valid partition, and for every partition in request order the error
@@ -127,49 +123,44 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
     }
 }
 
-struct Results {
+/// `offsets` has the results of the partitions without an entry in `errors`.
+fn response(
+    topics: Vec<ListOffsetsTopic>,
+    errors: &[Option<ErrorCode>],
+    offsets: &ListedOffsets,
     version: i16,
-    offsets: ListedOffsets,
-    errors: Vec<Option<ErrorCode>>,
-}
-
-impl Results {
-    fn response(&self, topics: Vec<ListOffsetsTopic>) -> ListOffsetsResponse {
-        let mut errors = self.errors.iter();
-        let mut offsets = self.offsets.iter();
-        let mut partition = |requested: &ListOffsetsPartition| {
+) -> ListOffsetsResponse {
+    let mut errors = errors.iter();
+    let mut offsets = offsets.iter();
+    let topics = topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let result = match errors.next().copied().flatten() {
                 Some(error) => Err(error),
                 None => offsets.next().map_or(Err(ErrorCode::UnknownServerError), |listed| {
-                    listed.map_err(|error: FetchError| read_errors::code(error))
+                    listed.map_err(read_errors::code)
                 }),
             };
-            self.partition(requested.partition_index, result)
-        };
-        let topics = topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(&mut partition).collect();
-            ListOffsetsTopicResponse::default().with_partitions(partitions).with_name(topic.name)
+            partition(requested.partition_index, result, version)
         });
-        ListOffsetsResponse::default().with_topics(topics.collect())
-    }
+        let partitions = partitions.collect();
+        ListOffsetsTopicResponse::default().with_partitions(partitions).with_name(topic.name)
+    });
+    ListOffsetsResponse::default().with_topics(topics.collect())
+}
 
-    fn partition(
-        &self,
-        index: i32,
-        result: Result<ListedOffset, ErrorCode>,
-    ) -> ListOffsetsPartitionResponse {
-        let partition = ListOffsetsPartitionResponse::default().with_partition_index(index);
-        // After an error, offset, timestamp and leader epoch keep their default of -1.
-        let listed = match result {
-            Ok(listed) => listed,
-            Err(error) => return partition.with_error_code(error.number()),
-        };
-        let partition =
-            partition.with_offset(listed.offset.get()).with_timestamp(listed.timestamp.get());
-        if self.version >= LEADER_EPOCH_FROM {
-            partition.with_leader_epoch(listed.leader_epoch.get())
-        } else {
-            partition
-        }
+fn partition(
+    index: i32,
+    result: Result<ListedOffset, ErrorCode>,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let mut partition = ListOffsetsPartitionResponse::default().with_partition_index(index);
+    // After an error, offset, timestamp and leader epoch keep their default of -1.
+    let listed = match result {
+        Ok(listed) => listed,
+        Err(error) => return partition.with_error_code(error.number()),
+    };
+    if version >= LEADER_EPOCH_FROM {
+        partition.leader_epoch = listed.leader_epoch.get();
     }
+    partition.with_offset(listed.offset.get()).with_timestamp(listed.timestamp.get())
 }

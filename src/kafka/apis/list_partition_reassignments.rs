@@ -59,22 +59,17 @@ fn respond(
 ) -> ListPartitionReassignmentsResponse {
     let lister =
         Lister { topology: session.topology(metadata), moves: session.leader_moves(metadata) };
-    let topics: Vec<OngoingTopicReassignment> = match &body.topics {
-        None => metadata
-            .sorted_topics()
-            .into_iter()
-            .filter_map(|topic| lister.ongoing(topic, |_| true))
-            .collect(),
-        Some(requested) => requested
-            .iter()
-            .filter_map(|requested| {
-                let topic = metadata.topic_for_describe(TopicRef::Name(requested.name.as_str()))?;
-                lister.ongoing(topic, |index| {
-                    requested.partition_indexes.binary_search(&index).is_ok()
-                })
-            })
-            .collect(),
-    };
+    let mut topics = Vec::new();
+    if body.topics.is_none() {
+        let all = metadata.sorted_topics().into_iter();
+        topics.extend(all.filter_map(|topic| lister.ongoing(topic, |_| true)));
+    }
+    for requested in body.topics.iter().flatten() {
+        if let Some(topic) = metadata.topic_for_describe(TopicRef::Name(&requested.name)) {
+            let indexes = &requested.partition_indexes;
+            topics.extend(lister.ongoing(topic, |index| indexes.binary_search(&index).is_ok()));
+        }
+    }
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 

@@ -8,7 +8,9 @@
 use std::collections::{HashMap, HashSet};
 
 use highwater_broker::cluster::OPERATIONS_NOT_REQUESTED;
-use highwater_broker::session::{Denied, MetadataView, NoLeader, Node, TopicRef, Topology};
+use highwater_broker::session::{
+    Denied, MetadataView, NoLeader, Node, Session, TopicRef, Topology,
+};
 use highwater_broker::topics::is_internal;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_metadata::{PartitionState, Topic};
@@ -75,27 +77,18 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             error_response(&body, version, oversized::CODE)
         }));
     }
-    if auto_creates(&request, &body, &metadata, &selection) {
+    // Versions before 4 cannot disable auto-creation; the decoder defaults the field to true.
+    if body.allow_auto_topic_creation
+        && let TopicSelection::Names(names) = &selection
+        && request.session.would_auto_create(&metadata, names.iter().copied())
+    {
         let session = request.session.clone();
-        let partitions = session.default_partition_count();
-        let elements = size.saturating_mul(1 + partitions);
-        return Ok(blocking::serial(
-            session,
-            elements.saturating_mul(ELEMENT_BYTES),
-            move |session| {
-                let names = requested_names(&body);
-                let created = session.auto_create_topics(names.iter().map(String::as_str));
-                let failed = created
-                    .outcomes
-                    .into_iter()
-                    .map(|outcome| (outcome.name, create_topics::code(&outcome.error)));
-                let denied = created
-                    .denied
-                    .into_iter()
-                    .map(|name| (name, ErrorCode::TopicAuthorizationFailed));
-                respond(&request, &body, &session.metadata(), failed.chain(denied).collect())
-            },
-        ));
+        let elements = size.saturating_mul(1 + session.default_partition_count());
+        let bytes = elements.saturating_mul(ELEMENT_BYTES);
+        return Ok(blocking::serial(session, bytes, move |session| {
+            let failed = auto_create(session, &body);
+            respond(&request, &body, &session.metadata(), failed)
+        }));
     }
     if size <= INLINE_MAX {
         return Ok(respond(&request, &body, &metadata, HashMap::new()).into());
@@ -138,16 +131,13 @@ impl<'a> TopicSelection<'a> {
 
     /// The number of topics and partitions in the response.
     fn size(&self, metadata: &MetadataView) -> usize {
-        let count = |topic: Option<&Topic>| topic.map_or(1, |topic| 1 + topic.partitions.len());
+        let count = |key: TopicRef<'_>| {
+            1 + metadata.topic_for_describe(key).map_or(0, |topic| topic.partitions.len())
+        };
         match self {
             Self::All => metadata.partition_count() + metadata.topic_count(),
-            Self::Names(names) => names
-                .iter()
-                .map(|name| count(metadata.topic_for_describe(TopicRef::Name(name))))
-                .sum(),
-            Self::Ids(ids) => {
-                ids.iter().map(|id| count(metadata.topic_for_describe(TopicRef::Id(*id)))).sum()
-            }
+            Self::Names(names) => names.iter().map(|name| count(TopicRef::Name(name))).sum(),
+            Self::Ids(ids) => ids.iter().map(|id| count(TopicRef::Id(*id))).sum(),
         }
     }
 }
@@ -161,25 +151,13 @@ fn unique<T: Copy + Eq + std::hash::Hash>(all: impl Iterator<Item = T>) -> Vec<T
     all.filter(|one| seen.insert(*one)).collect()
 }
 
-/// Whether this request auto-creates any topic.
-fn auto_creates(
-    request: &RequestContext,
-    body: &MetadataRequest,
-    metadata: &MetadataView,
-    selection: &TopicSelection<'_>,
-) -> bool {
-    // Versions before 4 cannot disable auto-creation; the decoder defaults the field to true.
-    body.allow_auto_topic_creation
-        && match selection {
-            TopicSelection::Names(names) => {
-                request.session.would_auto_create(metadata, names.iter().copied())
-            }
-            TopicSelection::All | TopicSelection::Ids(_) => false,
-        }
-}
-
-fn requested_names(body: &MetadataRequest) -> Vec<String> {
-    body.topics.iter().flatten().map(|topic| name(topic).to_owned()).collect()
+/// Returns the topics that could not be created. Blocks.
+fn auto_create(session: &Session, body: &MetadataRequest) -> HashMap<String, ErrorCode> {
+    let created = session.auto_create_topics(body.topics.iter().flatten().map(name));
+    let failed = created.outcomes.into_iter();
+    let failed = failed.map(|outcome| (outcome.name, create_topics::code(&outcome.error)));
+    let denied = created.denied.into_iter().map(|name| (name, ErrorCode::TopicAuthorizationFailed));
+    failed.chain(denied).collect()
 }
 
 /// Kafka's response when the whole request fails: the error in every topic, and nothing else.

@@ -185,13 +185,12 @@ fn requested_groups(
         return Err(Disconnect(format!("malformed body: null topics in version {version}")));
     }
     let topics = body.topics.map(|topics| {
-        let topic =
-            |topic: kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
-                OffsetFetchRequestTopics::default()
-                    .with_name(topic.name)
-                    .with_partition_indexes(topic.partition_indexes)
-            };
-        topics.into_iter().map(topic).collect()
+        let topics = topics.into_iter().map(|topic| {
+            OffsetFetchRequestTopics::default()
+                .with_name(topic.name)
+                .with_partition_indexes(topic.partition_indexes)
+        });
+        topics.collect()
     });
     Ok(vec![OffsetFetchRequestGroup::default().with_group_id(body.group_id).with_topics(topics)])
 }
@@ -291,9 +290,8 @@ fn retriable(code: ErrorCode) -> ErrorCode {
 }
 
 fn set_name(topic: &mut OffsetFetchRequestTopics, metadata: &MetadataView) {
-    if let Some(known) =
-        metadata.topic_for_describe(TopicRef::Id(codec::id_from_wire(topic.topic_id)))
-    {
+    let id = codec::id_from_wire(topic.topic_id);
+    if let Some(known) = metadata.topic_for_describe(TopicRef::Id(id)) {
         topic.name = codec::topic_name(known.name.as_str());
     }
 }

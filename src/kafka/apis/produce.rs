@@ -69,12 +69,8 @@ fn append(request: RequestContext, body: ProduceRequest) -> Outcome {
             let requested = RequestedPartitions::of(&body);
             let acks = body.acks;
             drop(body);
-            respond_later(
-                later,
-                RequestContext { body: bytes::Bytes::new(), ..request },
-                acks,
-                requested,
-            )
+            let request = RequestContext { body: bytes::Bytes::new(), ..request };
+            respond_later(later, request, acks, requested)
         }
     }
 }
@@ -228,16 +224,13 @@ struct Responder<'a> {
 }
 
 impl Responder<'_> {
-    fn encode<'t, I>(
+    fn encode<'t>(
         &self,
-        topics: impl Iterator<Item = (TopicRef<'t>, usize, I)>,
+        topics: impl Iterator<Item = (TopicRef<'t>, usize, impl Iterator<Item = PartitionIndex>)>,
         topic_count: usize,
         partition_count: usize,
         produced: &Produced,
-    ) -> Outcome
-    where
-        I: Iterator<Item = PartitionIndex>,
-    {
+    ) -> Outcome {
         if self.acks != 0 {
             let response = self.response(topics, topic_count, partition_count, produced);
             return Outcome::Ready(response);
@@ -250,16 +243,13 @@ impl Responder<'_> {
         }
     }
 
-    fn response<'t, I>(
+    fn response<'t>(
         &self,
-        topics: impl Iterator<Item = (TopicRef<'t>, usize, I)>,
+        topics: impl Iterator<Item = (TopicRef<'t>, usize, impl Iterator<Item = PartitionIndex>)>,
         topic_count: usize,
         partition_count: usize,
         produced: &Produced,
-    ) -> Response
-    where
-        I: Iterator<Item = PartitionIndex>,
-    {
+    ) -> Response {
         let mut response = ProduceResponse::new(self.request.version, topic_count, partition_count);
         let mut results = produced.iter();
         let mut hints = LeaderHints::new(&self.request.session);
@@ -283,10 +273,9 @@ impl Responder<'_> {
         index: PartitionIndex,
         error: &ProduceError,
     ) {
+        let session = &self.request.session;
         let code = match code(error, self.request.version) {
-            ErrorCode::UnknownTopicOrPartition => {
-                unknown_partition_code(&self.request.session, key)
-            }
+            ErrorCode::UnknownTopicOrPartition => unknown_partition_code(session, key),
             code => code,
         };
         let records: Vec<(i32, Option<&str>)> = record_errors(error)
@@ -294,12 +283,11 @@ impl Responder<'_> {
             .map(|(position, reason)| (*position, Some(reason.as_str())))
             .collect();
         let message = has_message(error, code).then(|| error.to_string());
-        let log_start = match self.request.session.log_start_offset_for_write(key, index) {
+        let log_start = match session.log_start_offset_for_write(key, index) {
             Some(offset) if reports_log_start_offset(error) => offset,
             _ => Offset::NONE,
         };
-        let has_moved =
-            code == ErrorCode::NotLeaderOrFollower && self.request.session.leaders_can_move();
+        let has_moved = code == ErrorCode::NotLeaderOrFollower && session.leaders_can_move();
         response.partition(&PartitionResponse {
             current_leader: has_moved.then(|| hints.leader(key, index)).flatten(),
             record_errors: &records,

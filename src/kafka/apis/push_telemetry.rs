@@ -5,7 +5,6 @@
 
 use highwater_broker::telemetry::Push;
 use highwater_config::Codec;
-use highwater_types::Uuid;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use super::shared::telemetry::{self, CODECS};
@@ -16,7 +15,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: PushTelemetryRequest = request.decode()?;
     let mut codecs = CODECS.into_iter().chain([(0, Codec::None)]);
     let push = Push {
-        instance_id: Uuid::from_bytes(body.client_instance_id.into_bytes()),
+        instance_id: codec::id_from_wire(body.client_instance_id),
         subscription_id: body.subscription_id,
         is_terminating: body.terminating,
         codec: codecs.find(|(id, _)| *id == body.compression_type).map(|(_, codec)| codec),

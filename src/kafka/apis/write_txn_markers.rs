@@ -7,7 +7,8 @@ use highwater_broker::session::{Denied, MetadataView, TxnRequester};
 use highwater_broker::{WriteMarker, WriteMarkerError};
 use highwater_coordinator::groups::MarkerError;
 use highwater_types::{
-    self as types, PartitionIndex, TopicName, TopicPartition, TransactionMarker, TransactionVersion,
+    PartitionIndex, TopicName, TopicPartition, TransactionMarker, TransactionResult,
+    TransactionVersion,
 };
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
@@ -43,24 +44,16 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 
 fn to_write_marker(marker: &WritableTxnMarker) -> WriteMarker {
     let is_commit = marker.transaction_result;
-    let transaction_version = marker.transaction_version;
-    let is_version_2 = transaction_version >= 2;
+    let is_version_2 = marker.transaction_version >= 2;
+    let has_version = marker.transaction_version != UNKNOWN_VERSION;
     WriteMarker {
         marker: TransactionMarker {
             producer: transactions::producer(marker.producer_id.0, marker.producer_epoch),
-            outcome: if is_commit {
-                types::TransactionResult::Commit
-            } else {
-                types::TransactionResult::Abort
-            },
+            outcome: if is_commit { TransactionResult::Commit } else { TransactionResult::Abort },
             coordinator_epoch: marker.coordinator_epoch,
             version: if is_version_2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
         },
-        partitions: if transaction_version == UNKNOWN_VERSION {
-            Vec::new()
-        } else {
-            partitions(marker)
-        },
+        partitions: if has_version { partitions(marker) } else { Vec::new() },
     }
 }
 
@@ -90,10 +83,8 @@ fn response(
         let has_version = marker.transaction_version != UNKNOWN_VERSION;
         let topics = marker.topics.into_iter().map(|topic| {
             let is_valid = TopicName::new(&topic.name).is_ok();
-            let mut next_result = || if is_valid { written.next() } else { None };
-            let partitions = topic.partition_indexes.iter();
-            let partitions = partitions.map(|index| {
-                let result = next_result();
+            let partitions = topic.partition_indexes.iter().map(|index| {
+                let result = if is_valid { written.next() } else { None };
                 let is_valid_marker =
                     has_version && !matches!(result, Some(Err(WriteMarkerError::NoProducer)));
                 let code = match denied {
@@ -116,25 +107,19 @@ fn response(
 
 /// Kafka looks up the partition before it appends.
 fn code_of_invalid_marker(metadata: &MetadataView, topic: &str, index: i32) -> ErrorCode {
-    match metadata.partition_for_transaction(
-        topic,
-        PartitionIndex::new(index),
-        TxnRequester::Broker,
-    ) {
+    let index = PartitionIndex::new(index);
+    match metadata.partition_for_transaction(topic, index, TxnRequester::Broker) {
         Ok(_) => ErrorCode::UnknownServerError,
         Err(_) => ErrorCode::UnknownTopicOrPartition,
     }
 }
 
 fn code(result: Option<Result<(), WriteMarkerError>>) -> ErrorCode {
-    match result {
-        Some(Ok(())) => ErrorCode::None,
-        Some(Err(error)) => error_code(&error),
-        None => ErrorCode::UnknownTopicOrPartition,
-    }
-}
-
-fn error_code(error: &WriteMarkerError) -> ErrorCode {
+    let error = match &result {
+        Some(Ok(())) => return ErrorCode::None,
+        Some(Err(error)) => error,
+        None => return ErrorCode::UnknownTopicOrPartition,
+    };
     match error {
         WriteMarkerError::Gone => ErrorCode::UnknownTopicOrPartition,
         WriteMarkerError::NoProducer => ErrorCode::UnknownServerError,

@@ -20,14 +20,14 @@ pub fn topic_name(name: &str) -> messages::TopicName {
     messages::TopicName(text(name))
 }
 
-pub fn names(names: &[messages::TopicName]) -> Vec<String> {
-    names.iter().map(|name| name.0.to_string()).collect()
-}
-
 pub fn broker(id: BrokerId) -> messages::BrokerId {
     messages::BrokerId(id.get())
 }
 
 pub fn brokers(ids: &[BrokerId]) -> Vec<messages::BrokerId> {
     ids.iter().copied().map(broker).collect()
+}
+
+pub(crate) fn brokers_from_wire(ids: &[messages::BrokerId]) -> Vec<BrokerId> {
+    ids.iter().map(|id| BrokerId::new(id.0)).collect()
 }

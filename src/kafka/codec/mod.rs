@@ -15,8 +15,8 @@ use highwater_types::wire::{Malformed, TEXT_BYTES_MAX, Writer};
 use highwater_types::{BrokerId, LeaderEpoch, Uuid};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-pub(super) use self::convert::truncate_topic_name;
-pub use self::convert::{broker, brokers, names, optional_text, topic_name};
+pub use self::convert::{broker, brokers, optional_text, topic_name};
+pub(super) use self::convert::{brokers_from_wire, truncate_topic_name};
 use super::handler::{Disconnect, Outcome, Response};
 
 /// Decodes a body that the guard has validated. The message's strings and bytes are slices that

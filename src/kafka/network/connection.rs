@@ -359,10 +359,10 @@ impl Connection {
     /// timeout.
     fn poll_closing(&mut self, flushed: Poll<()>, cx: &mut Context<'_>) -> PollClose {
         let is_done = flushed.is_ready() && self.stream.poll_close(cx).is_ready();
-        match self.closing.take_if(|_| is_done) {
-            Some(reason) => Poll::Ready(Err(reason)),
-            None => self.poll_idle(cx),
+        if is_done && let Some(reason) = self.closing.take() {
+            return Poll::Ready(Err(reason));
         }
+        self.poll_idle(cx)
     }
 
     /// Reads the available bytes.

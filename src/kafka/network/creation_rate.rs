@@ -6,9 +6,8 @@
 //! burst of that length (`quota.window.num`), which gives the same long-term rate and the same
 //! burst after an idle period.
 //!
-//! Applies `connection_creation_rate` quotas to the addresses of new connections (KIP-612).
-//!
-//! A connection over its quota is held without being read, and the listener keeps accepting others.
+//! A connection over the `connection_creation_rate` quota of its address is held without being
+//! read, and the listener keeps accepting others.
 
 use std::io;
 use std::net::SocketAddr;

@@ -90,12 +90,9 @@ impl ConnectionLimits {
     /// meanwhile.
     pub async fn wait_for_slot(&self) {
         loop {
+            // Both receive the notifications from their creation on, so none is missed.
             let freed = self.freed.notified();
             let changed = self.settings.changed();
-            tokio::pin!(freed, changed);
-            // Register before checking, so that no notification is missed.
-            freed.as_mut().enable();
-            changed.as_mut().enable();
             if self.limit_reached().is_none() {
                 return;
             }

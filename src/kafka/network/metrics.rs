@@ -35,7 +35,7 @@ impl RequestMetrics {
     /// Records a request of `bytes`, excluding its length prefix.
     pub fn record_request(&self, api: Option<&Api>, version: i16, bytes: usize) {
         self.metrics.requests.of(key(api), version).increment();
-        self.metrics.request_bytes.add(as_u64(bytes + LENGTH_BYTES));
+        self.metrics.request_bytes.add((bytes + LENGTH_BYTES) as u64);
         if let Some(connection) = &self.connection {
             connection.count_request();
             connection.count_received(bytes + LENGTH_BYTES);
@@ -46,7 +46,7 @@ impl RequestMetrics {
     pub fn record_response(&self, api: Option<&Api>, read_at: Duration, bytes: usize) {
         let latency = self.clock.monotonic().saturating_sub(read_at);
         self.metrics.request_seconds.of(key(api)).observe(latency);
-        self.metrics.response_bytes.add(as_u64(bytes));
+        self.metrics.response_bytes.add(bytes as u64);
         if let Some(connection) = &self.connection {
             connection.count_sent(bytes);
         }
@@ -78,8 +78,4 @@ pub fn record_close(metrics: &Metrics, reason: &CloseReason) {
 
 fn key(api: Option<&Api>) -> i16 {
     api.map_or(-1, |api| api.key)
-}
-
-fn as_u64(bytes: usize) -> u64 {
-    u64::try_from(bytes).unwrap_or(u64::MAX)
 }

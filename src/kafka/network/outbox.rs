@@ -55,18 +55,11 @@ pub struct Outbox {
 
 #[derive(Debug)]
 enum Chunk {
-    Inline(BytesMut, ChargedTo),
+    /// With the permit that came with a large response. Without one, the bytes count towards
+    /// [`Outbox::unaccounted_len`].
+    Inline(BytesMut, Option<Arc<ResponsePermit>>),
     Shared(Bytes),
     File(FileRange),
-}
-
-/// What accounts for the memory of a chunk.
-#[derive(Debug)]
-enum ChargedTo {
-    /// The permit that came with a large response.
-    Own { _permit: Arc<ResponsePermit> },
-    /// The connection, through [`Outbox::unaccounted_len`].
-    Connection,
 }
 
 impl Outbox {
@@ -95,7 +88,7 @@ impl Outbox {
 
     /// True if an unsent response holds a permit.
     pub fn holds_permit(&self) -> bool {
-        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, ChargedTo::Own { .. })))
+        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, Some(_))))
     }
 
     /// Appends a response: its length and header, then its body.
@@ -112,14 +105,10 @@ impl Outbox {
                     self.small.extend_from_slice(&bytes);
                 }
                 ResponsePart::Inline(bytes) => {
-                    let charged_to = match permit.clone() {
-                        Some(permit) => ChargedTo::Own { _permit: permit },
-                        None => {
-                            self.unaccounted_len += bytes.len();
-                            ChargedTo::Connection
-                        }
-                    };
-                    self.push_chunk(Chunk::Inline(bytes, charged_to));
+                    if permit.is_none() {
+                        self.unaccounted_len += bytes.len();
+                    }
+                    self.push_chunk(Chunk::Inline(bytes, permit.clone()));
                 }
                 ResponsePart::Records(slice) => {
                     slice.parts.into_iter().for_each(|part| self.push_part(part));
@@ -144,7 +133,7 @@ impl Outbox {
 
     fn push_chunk(&mut self, chunk: Chunk) {
         if !self.small.is_empty() {
-            self.chunks.push_back(Chunk::Inline(self.small.split(), ChargedTo::Connection));
+            self.chunks.push_back(Chunk::Inline(self.small.split(), None));
         }
         self.chunks.push_back(chunk);
     }
@@ -226,8 +215,8 @@ impl Outbox {
                 return self.advance_small(written);
             };
             let left = match chunk {
-                Chunk::Inline(bytes, ChargedTo::Own { .. }) => advance_buf(bytes, &mut written),
-                Chunk::Inline(bytes, ChargedTo::Connection) => {
+                Chunk::Inline(bytes, Some(_)) => advance_buf(bytes, &mut written),
+                Chunk::Inline(bytes, None) => {
                     let before = bytes.len();
                     let left = advance_buf(bytes, &mut written);
                     self.unaccounted_len -= before - left;

@@ -14,7 +14,6 @@ use highwater_broker::{off_thread, poll_off_thread};
 use highwater_env as env;
 use kafka_protocol::protocol::Encodable;
 
-use super::oversized;
 use crate::codec;
 use crate::handler::{Disconnect, Outcome, Response};
 use crate::request::RequestContext;
@@ -85,9 +84,7 @@ where
 {
     // Reserve memory first, so that a request never holds an admin permit while it waits for
     // memory.
-    let Some(memory) = session.response_memory().take(bytes).await else {
-        return Err(oversized::out_of_memory(bytes));
-    };
+    let memory = super::reserve(&session, bytes).await?;
     let permit = session.admin_permit().await;
     let job = env::spawn_blocking(move || {
         // The job owns both permits, because it keeps running if the connection is closed.

@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use highwater_broker::session::Session;
-use highwater_broker::{BoxFuture, CoordinatorError, ResponsePermit, off_thread};
+use highwater_broker::{BoxFuture, CoordinatorError, ResponsePermit, off_thread, poll_off_thread};
 use highwater_coordinator::runtime::CallError;
 use kafka_protocol::protocol::Encodable;
 
@@ -64,8 +64,7 @@ pub(crate) fn with_memory(
     } else {
         let session = session.clone();
         Outcome::Serial(Box::pin(async move {
-            let memory = session.response_memory().take(bytes).await;
-            memory.map_or_else(|| Outcome::Close(oversized::out_of_memory(bytes)), start)
+            super::reserve(&session, bytes).await.map_or_else(Outcome::Close, start)
         }))
     };
     if bytes > INLINE_BYTES_MAX { blocking::outcome(outcome) } else { outcome }
@@ -84,17 +83,9 @@ pub fn later_measured<M: Encodable + Send + 'static>(
     Outcome::Later(Box::pin(async move {
         let response = response.await;
         let bytes = len(&response);
-        let memory = session
-            .response_memory()
-            .take(bytes)
-            .await
-            .ok_or_else(|| oversized::out_of_memory(bytes))?;
+        let memory = super::reserve(&session, bytes).await?;
         let pending = encode_with_permit(session, version, memory, std::future::ready(response));
-        if bytes > INLINE_BYTES_MAX {
-            highwater_broker::poll_off_thread(pending).await
-        } else {
-            pending.await
-        }
+        if bytes > INLINE_BYTES_MAX { poll_off_thread(pending).await } else { pending.await }
     }))
 }
 
@@ -104,8 +95,7 @@ pub(crate) async fn encode_measured(
     bytes: usize,
     encode: impl FnOnce() -> Response + Send + 'static,
 ) -> Result<Response, Disconnect> {
-    let memory = session.response_memory().take(bytes).await;
-    let memory = memory.ok_or_else(|| oversized::out_of_memory(bytes))?;
+    let memory = super::reserve(session, bytes).await?;
     let response = if bytes > INLINE_BYTES_MAX { off_thread(encode).await } else { encode() };
     Ok(response.with_permit(memory))
 }

@@ -74,10 +74,8 @@ async fn build<L: Listing>(
         return failed(ErrorCode::CoordinatorNotAvailable);
     };
     let mut empty = BytesMut::new();
-    listing
-        .empty(None)
-        .encode(&mut empty, version)
-        .map_err(|error| Disconnect(error.to_string()))?;
+    let encoded = listing.empty(None).encode(&mut empty, version);
+    encoded.map_err(|error| Disconnect(error.to_string()))?;
     let header_len = empty.len() + LENGTH_BYTES_MAX;
     // The slack leaves space for rows that were added after the first pass.
     let mut buffer = BytesMut::with_capacity(header_len + measured.bytes + measured.bytes / 64 + 1);
@@ -130,9 +128,8 @@ async fn visit<L: Listing>(
             Ok(inspected) if rows.buffer.is_some() => inspected.durable().await,
             other => other.map(drop),
         };
-        rows.error = rows
-            .error
-            .or(visited.err().and_then(|error| request_error(coordinators::code(&error.into()))));
+        let code = visited.err().map(|error| coordinators::code(&error.into()));
+        rows.error = rows.error.or(code.and_then(request_error));
     }
     rows
 }

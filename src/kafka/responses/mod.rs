@@ -13,7 +13,7 @@ use highwater_broker::ResponsePermit;
 use highwater_broker::session::Session;
 use highwater_env::Pool;
 
-use crate::handler::Response;
+use crate::handler::{Disconnect, Response};
 
 /// A response with more bytes than this, excluding records, is charged to the budget until it is
 /// sent.
@@ -27,4 +27,14 @@ pub(super) fn charge_if_large(session: &Session, response: Response) -> Response
     }
     let permit = session.memory_pool(Pool::DecodedRequests).empty_permit();
     response.with_permit(ResponsePermit::of(permit))
+}
+
+/// Waits for response memory. A timeout closes the connection.
+async fn reserve(session: &Session, bytes: usize) -> Result<ResponsePermit, Disconnect> {
+    session.response_memory().take(bytes).await.ok_or_else(|| {
+        Disconnect(format!(
+            "timed out waiting for {bytes} bytes of memory for a response; raise \
+             highwater.memory.bytes if this repeats"
+        ))
+    })
 }

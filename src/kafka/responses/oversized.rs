@@ -48,11 +48,3 @@ pub(crate) fn reject<M: Encodable>(
         Outcome::Close(Disconnect(MESSAGE.to_owned()))
     }
 }
-
-/// Closes the connection of a request that timed out while waiting for response memory.
-pub(crate) fn out_of_memory(bytes: usize) -> Disconnect {
-    Disconnect(format!(
-        "timed out waiting for {bytes} bytes of memory for a response; raise \
-         highwater.memory.bytes if this repeats"
-    ))
-}

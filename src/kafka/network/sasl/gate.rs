@@ -149,10 +149,7 @@ impl Gate {
             (State::Ready { expires_at: Some(at) }, _) if request.read_at > *at => {
                 self.listener.counters.expired.increment();
                 self.state = State::Failed;
-                return Some(Reply {
-                    outcome: Outcome::NoReply,
-                    failure: Some(LoginError::Expired),
-                });
+                return Some(close(LoginError::Expired));
             }
             (State::Ready { .. }, _) => return None,
             (State::Suspended { .. } | State::Failed, _) => {
@@ -176,7 +173,7 @@ impl Gate {
         let State::Suspended { exchange, is_bare } = &self.state else { return None };
         let Some(exchange) = exchange.resume() else {
             self.state = State::Failed;
-            return Some(Reply { outcome: Outcome::NoReply, failure: Some(LoginError::Rejected) });
+            return Some(close(LoginError::Rejected));
         };
         self.state = State::Exchanging { exchange, is_bare: *is_bare };
         None
@@ -327,11 +324,10 @@ impl Gate {
     }
 
     fn not_authenticated(&self, request: GatedRequest<'_>) -> LoginError {
-        let protocol = self.listener.protocol;
         LoginError::NotAuthenticated {
             api: request.api.name,
             client_id: request.client_id(),
-            protocol,
+            protocol: self.listener.protocol,
             enabled: self.enabled(),
         }
     }
@@ -380,6 +376,10 @@ impl<'a> GatedRequest<'a> {
 
 fn respond(response: Encoded) -> Reply {
     Reply { outcome: response.into(), failure: None }
+}
+
+fn close(error: LoginError) -> Reply {
+    Reply { outcome: Outcome::NoReply, failure: Some(error) }
 }
 
 fn shortened(text: &str) -> String {
