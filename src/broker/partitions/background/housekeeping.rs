@@ -19,7 +19,7 @@ use super::Background;
 use super::tiering::TieringThreads;
 use crate::internal_topics::is_internal;
 use crate::log_dir::{CHECKPOINTS, LogDir};
-use crate::registry::{Lookup, remove_deleted_directory};
+use crate::registry::{Lookup, PartitionRegistry, remove_deleted_directory};
 use crate::scheduler::Job;
 
 /// The longest interval between the passes that expire idle producers, close leftover files of idle
@@ -73,11 +73,6 @@ impl Background {
         let _running = self.running_jobs.lock();
         self.apply_retention();
         self.expire_producers();
-    }
-
-    /// Blocks until the job that was running when shutdown was requested has finished.
-    pub(super) fn wait_for_housekeeping(&self) {
-        drop(self.running_jobs.lock());
     }
 
     /// Stops iterating once shutdown is requested, so that shutdown waits for one item rather than
@@ -159,10 +154,8 @@ impl Background {
     }
 
     fn reopen(&self, topic: TopicId, index: PartitionIndex) {
-        let topic = self.metadata.image().topic_by_id(topic).cloned();
-        if let Some(Lookup::Closed(closed)) =
-            topic.map(|topic| self.partitions.find_replica(&topic, index))
-        {
+        let Some(topic) = self.metadata.image().topic_by_id(topic).cloned() else { return };
+        if let Lookup::Closed(closed) = self.partitions.find_replica(&topic, index) {
             closed.reopen();
         }
     }
@@ -234,23 +227,14 @@ impl Background {
         self.partitions.take_interim_snapshots(directory);
         // This advances the recovery points to the snapshots.
         self.checkpoint_journal(directory, directory.take_checkpoint_scope());
-        for kind in CHECKPOINTS {
-            if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
-                warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
-                directory.mark_changed();
-            }
-        }
+        write_checkpoints(&self.partitions, directory);
     }
 
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
     fn release_idle_logs(&self, directory: &Arc<LogDir>) {
         directory.begin_idle_check();
         directory.check_space();
-        if self
-            .partitions
-            .open_in(directory)
-            .any(|partition| partition.lock().is_held_open_by_journal())
-        {
+        if self.partitions.open_in(directory).any(|log| log.lock().is_held_open_by_journal()) {
             self.checkpoint_journal(directory, CheckpointScope::Everything);
         }
         let partitions = self.until_shutdown(self.partitions.open_in(directory));
@@ -274,6 +258,16 @@ impl Background {
             }
         }
         env::trim_heap();
+    }
+}
+
+/// Writes all offset checkpoints of a directory. A failure is retried by the periodic checkpoint.
+pub(super) fn write_checkpoints(registry: &Arc<PartitionRegistry>, directory: &Arc<LogDir>) {
+    for kind in CHECKPOINTS {
+        if let Err(error) = registry.write_checkpoint(directory, kind) {
+            warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
+            directory.mark_changed();
+        }
     }
 }
 

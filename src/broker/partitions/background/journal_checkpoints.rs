@@ -18,11 +18,6 @@ impl Background {
         }
     }
 
-    /// Blocks until the checkpoints that were running when shutdown was requested have finished.
-    pub(super) fn wait_for_journal_checkpoints(&self) {
-        drop(self.running_journal_checkpoints.write());
-    }
-
     /// Retires journaled batches and reports a failure. Blocks.
     pub(super) fn checkpoint_journal(&self, directory: &Arc<LogDir>, scope: CheckpointScope) {
         if let Err(error) = self.partitions.checkpoint_journal(directory, scope)

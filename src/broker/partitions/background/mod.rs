@@ -34,9 +34,9 @@ use highwater_metadata::{ConfigResource, Image, MetadataStore, Topic};
 use highwater_observe::{Metrics, error};
 use parking_lot::{Mutex, RwLock};
 
-use self::cleaner::{Cleaner, CleanerShared};
+use self::cleaner::Cleaner;
 use self::memory::MemoryWatch;
-use self::moves::{MoverShared, Moves};
+use self::moves::Moves;
 use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
@@ -102,42 +102,20 @@ impl Background {
         sync_threads: &Arc<SyncThreads>,
         schedules: Arc<dyn Schedulers>,
     ) -> io::Result<Arc<Self>> {
-        let cleaner = Cleaner::start(CleanerShared::new(context, sync_threads))?;
-        let shared = MoverShared {
+        Ok(Arc::new(Self {
             env: context.env.clone(),
-            registry: Arc::clone(&context.partitions),
+            settings: Arc::clone(&context.settings),
+            dynamic_config: Arc::clone(&context.dynamic_config),
             metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
             scheduler: Arc::clone(&context.scheduler),
             metrics: Arc::clone(&context.metrics),
             shutdown: context.shutdown.clone(),
-        };
-        let moves = Moves::new(shared, context.partitions.directories().len());
-        let Context {
-            env,
-            settings,
-            dynamic_config,
-            metadata,
-            partitions,
-            scheduler,
-            metrics,
-            shutdown,
-            ..
-        } = context.clone();
-        let tiering = TieringThreads::new(context);
-        Ok(Arc::new(Self {
-            env,
-            settings,
-            dynamic_config,
-            metadata,
-            partitions,
-            scheduler,
-            metrics,
-            shutdown,
-            cleaner,
+            cleaner: Cleaner::start(context, sync_threads)?,
             memory_watch: MemoryWatch::new(context),
-            moves,
+            moves: Moves::new(context),
             schedules,
-            tiering,
+            tiering: TieringThreads::new(context),
             store_threads: Mutex::default(),
             expiry_generation: AtomicU64::new(0),
             rolled_logs: Mutex::default(),
@@ -213,8 +191,9 @@ impl Background {
         self.cleaner.close();
         self.schedules.close();
         self.moves.close();
-        self.wait_for_housekeeping();
-        self.wait_for_journal_checkpoints();
+        // Wait for the job and the checkpoints that were running when shutdown was requested.
+        drop(self.running_jobs.lock());
+        drop(self.running_journal_checkpoints.write());
     }
 
     pub fn moves(&self) -> &Arc<Moves> {

@@ -23,15 +23,15 @@ use highwater_log::compaction::CleanError;
 use highwater_observe::error;
 use parking_lot::{Condvar, Mutex};
 
-pub(super) use self::worker::CleanerShared;
 use self::worker::Worker;
+use crate::context::Context;
 use crate::partition::Partition;
+use crate::sync::SyncThreads;
 
 /// The cleaner threads and their queue.
 #[derive(Debug)]
 pub struct Cleaner {
-    queue: Arc<CleaningQueue>,
-    shared: Arc<CleanerShared>,
+    worker: Arc<Worker>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -54,14 +54,14 @@ struct QueueState {
 
 impl Cleaner {
     /// Starts `log.cleaner.threads` threads, or none if `log.cleaner.enable` is false.
-    pub(super) fn start(shared: CleanerShared) -> io::Result<Self> {
-        let settings = shared.settings();
-        let cleaner =
-            Self { queue: Arc::default(), shared: Arc::new(shared), threads: Mutex::default() };
+    pub(super) fn start(context: &Context, sync_threads: &Arc<SyncThreads>) -> io::Result<Self> {
+        let settings = context.partitions.cleaner_settings();
+        let worker = Arc::new(Worker::new(context, sync_threads));
+        let cleaner = Self { worker, threads: Mutex::default() };
         if settings.enable {
             cleaner.set_threads(settings.threads)?;
         } else {
-            cleaner.queue.stop();
+            cleaner.stop();
         }
         Ok(cleaner)
     }
@@ -71,31 +71,26 @@ impl Cleaner {
     pub(super) fn set_threads(&self, wanted: usize) -> io::Result<()> {
         let mut threads = self.threads.lock();
         threads.retain(|thread| !thread.is_finished());
-        for _ in 0..self.queue.set_thread_target(wanted) {
-            let worker = Worker::new(Arc::clone(&self.queue), Arc::clone(&self.shared));
-            match spawn_thread("cleaner", move || worker.run()) {
-                Ok(thread) => threads.push(thread),
-                Err(error) => {
-                    self.queue.thread_start_failed();
-                    return Err(error);
-                }
-            }
+        for _ in 0..self.worker.queue.set_thread_target(wanted) {
+            let worker = Arc::clone(&self.worker);
+            let started = spawn_thread("cleaner", move || worker.run());
+            threads.push(started.inspect_err(|_| self.worker.queue.thread_start_failed())?);
         }
         Ok(())
     }
 
     pub fn add(&self, partition: Arc<Partition>) {
-        self.queue.add([partition]);
+        self.worker.queue.add([partition]);
     }
 
     /// Compacts the sealed segments of a partition on the calling thread. Blocks.
     pub fn clean_now(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
-        Worker::new(Arc::clone(&self.queue), Arc::clone(&self.shared)).clean_completely(partition)
+        self.worker.clean_completely(partition)
     }
 
     /// Tells the threads to exit, which they do within a batch or two. Does not wait for them.
     pub fn stop(&self) {
-        self.queue.stop();
+        self.worker.queue.stop();
     }
 
     /// Stops and joins the threads, which leave their current logs consistent. Blocks.

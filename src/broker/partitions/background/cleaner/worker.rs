@@ -39,7 +39,8 @@ const IO_BYTES_MAX: usize = 64 << 10;
 
 /// The state shared by all cleaner threads.
 #[derive(Debug)]
-pub(crate) struct CleanerShared {
+pub(super) struct Worker {
+    pub(super) queue: CleaningQueue,
     env: Env,
     registry: Arc<PartitionRegistry>,
     scheduler: Arc<Scheduler>,
@@ -49,9 +50,10 @@ pub(crate) struct CleanerShared {
     rate_limiter: RateLimiter,
 }
 
-impl CleanerShared {
-    pub fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> Self {
+impl Worker {
+    pub(super) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> Self {
         Self {
+            queue: CleaningQueue::default(),
             env: context.env.clone(),
             registry: Arc::clone(&context.partitions),
             scheduler: Arc::clone(&context.scheduler),
@@ -60,10 +62,6 @@ impl CleanerShared {
             metrics: Arc::clone(&context.metrics),
             rate_limiter: RateLimiter::new(Arc::clone(&context.env.clock)),
         }
-    }
-
-    pub fn settings(&self) -> CleanerSettings {
-        self.registry.cleaner_settings()
     }
 
     fn limits(&self, settings: &CleanerSettings) -> CleaningLimits {
@@ -77,19 +75,6 @@ impl CleanerShared {
             // Half for reading, half for writing.
             buffer_bytes: (settings.io_buffer_bytes / threads / 2).min(IO_BYTES_MAX),
         }
-    }
-}
-
-/// The state of one cleaner thread.
-#[derive(Debug)]
-pub(super) struct Worker {
-    queue: Arc<CleaningQueue>,
-    shared: Arc<CleanerShared>,
-}
-
-impl Worker {
-    pub(super) fn new(queue: Arc<CleaningQueue>, shared: Arc<CleanerShared>) -> Self {
-        Self { queue, shared }
     }
 
     /// Checks and cleans logs until the thread is told to exit.
@@ -116,7 +101,7 @@ impl Worker {
         let chosen = due.swap_remove(selection::most_urgent(&assessments)?);
         self.queue.add(due);
         let dirty_percent = assessments.iter().map(Assessment::dirty_ratio).fold(0.0, f64::max);
-        self.shared.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);
+        self.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);
         Some(chosen)
     }
 
@@ -150,13 +135,13 @@ impl Worker {
         let state = CleanerState {
             checkpoint: partition.cleaning().cleaned_to(),
             settled: limit,
-            now: self.shared.env.clock.expiry_time(),
+            now: self.env.clock.expiry_time(),
         };
         let settings = Arc::clone(&partition.topic().policy().settings);
         assess(&partition.offsets().view, &settings, &state).map_err(CleanError::from_read)
     }
 
-    /// `cleanable_limit` is the offset limit that the assessment used.
+    /// `limit` is the [`cleanable_limit`] that the assessment used.
     fn schedule_next_check(
         &self,
         partition: &Arc<Partition>,
@@ -175,24 +160,24 @@ impl Worker {
                 partition.request_cleaning_check();
             }
         }
-        let now = self.shared.env.clock.expiry_time();
+        let now = self.env.clock.expiry_time();
         if let Some(at) = assessment.next_look.filter(|at| state.mark_scheduled_at(*at, now)) {
             let delay_ms = at.get().saturating_sub(now.get());
-            self.shared.scheduler.schedule(delay_ms, Job::Clean(Arc::downgrade(partition)));
+            self.scheduler.schedule(delay_ms, Job::Clean(Arc::downgrade(partition)));
         }
     }
 
     fn clean(&self, partition: &Arc<Partition>) {
-        let started_at = self.shared.env.clock.monotonic();
-        self.shared.metrics.cleaner_running.increment();
+        let started_at = self.env.clock.monotonic();
+        self.metrics.cleaner_running.increment();
         // A panic in one log must not stop the cleaning of the others.
         let result =
             catch_unwind(AssertUnwindSafe(|| self.clean_round(partition, Assessment::is_due)));
-        self.shared.metrics.cleaner_running.decrement();
-        let elapsed = self.shared.env.clock.monotonic().saturating_sub(started_at);
+        self.metrics.cleaner_running.decrement();
+        let elapsed = self.env.clock.monotonic().saturating_sub(started_at);
         match result {
             Ok(Ok(())) => {
-                self.shared.metrics.cleaner_round_seconds.observe(elapsed);
+                self.metrics.cleaner_round_seconds.observe(elapsed);
                 // The key map may not have covered the whole dirty range.
                 self.queue.add([Arc::clone(partition)]);
             }
@@ -224,7 +209,7 @@ impl Worker {
         is_due: fn(&Assessment, &TopicSettings) -> bool,
     ) -> Result<(), CleanError> {
         let _cleaning = partition.cleaning().lock();
-        let started_at = self.shared.env.clock.monotonic();
+        let started_at = self.env.clock.monotonic();
         let assessment = self.assess(partition, cleanable_limit(partition))?;
         let topic_settings = Arc::clone(&partition.topic().policy().settings);
         if is_round_cancelled(partition) || !is_due(&assessment, &topic_settings) {
@@ -234,23 +219,23 @@ impl Worker {
             let from = assessment.range.from;
             warn!(partition = %partition.name(), %from, "the cleaner checkpoint is outside the log's offset range; resetting the first dirty offset");
         }
-        let settings = self.shared.registry.cleaner_settings();
+        let settings = self.registry.cleaner_settings();
         let throttler = RoundThrottler {
             queue: &self.queue,
             partition,
-            sync_threads: &self.shared.sync_threads,
-            rate_limiter: &self.shared.rate_limiter,
-            registry: &self.shared.registry,
-            slice: Mutex::new(WorkSlice::begin(self.shared.env.clock.as_ref())),
+            sync_threads: &self.sync_threads,
+            rate_limiter: &self.rate_limiter,
+            registry: &self.registry,
+            slice: Mutex::new(WorkSlice::begin(self.env.clock.as_ref())),
             left: BytesLeft::new(
-                &self.shared.metrics.cleaner_bytes_left,
+                &self.metrics.cleaner_bytes_left,
                 assessment.clean_bytes + 2 * assessment.cleanable_bytes,
             ),
             space: SpaceLimit::of(&partition.directory()),
         };
         let source = partition.lock().log.cleaning_source();
-        let limits = self.shared.limits(&settings);
-        let budget = &self.shared.budget;
+        let limits = self.limits(&settings);
+        let budget = &self.budget;
         let round = Round::begin(source, assessment.range, limits, budget, &throttler);
         let mut round = round.map_err(|error| throttler.cause_of(error))?;
         self.checkpoint_recovery_point(partition)?;
@@ -282,7 +267,7 @@ impl Worker {
                 false => self.replace(partition, &replacement)?,
             }
             let removed = records_removed(round.stats()) - records_removed(before);
-            self.shared.metrics.cleaner_records_removed.add(removed);
+            self.metrics.cleaner_records_removed.add(removed);
         }
     }
 
@@ -300,19 +285,19 @@ impl Worker {
         let tier = partition.tier();
         let leader_epoch = partition.leader_epoch();
         let uploaded = TieredLog::of(partition).and_then(|log| {
-            let storage = self.shared.registry.remote_storage();
+            let storage = self.registry.remote_storage();
             let storage = storage.ok_or(io::Error::from(StoreError::NotConfigured))?;
             Uploader { tier, log: &log, storage, leader_epoch, throttler }
                 .upload_cleaned(replacement)
         });
         replacement.abandon();
         let replaced = uploaded.and_then(|uploaded| tier.lock().replace(partition, uploaded));
-        if let (Ok(_), Some(storage)) = (&replaced, self.shared.registry.remote_storage()) {
+        if let (Ok(_), Some(storage)) = (&replaced, self.registry.remote_storage()) {
             // The next pass of tiering tries again, and reports the cause.
             let _ = storage.renew_claim();
         }
         partition.request_tiering();
-        self.shared.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
+        self.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
         replaced.inspect_err(|error| partition.check_tier_error(error)).map_err(|error| match error
         {
             TierError::Stopped => CleanError::Stopped,
@@ -335,7 +320,7 @@ impl Worker {
             replacement.abandon();
             return Err(CleanError::Stopped);
         }
-        let replaced = appender.log.replace(replacement, self.shared.env.clock.wall());
+        let replaced = appender.log.replace(replacement, self.env.clock.wall());
         partition.publish(&appender);
         drop(appender);
         match replaced {
@@ -344,7 +329,7 @@ impl Worker {
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
-                self.shared.scheduler.schedule(delay_ms, job);
+                self.scheduler.schedule(delay_ms, job);
                 Ok(())
             }
             Err(ReplaceError::Changed) => {
@@ -363,7 +348,7 @@ impl Worker {
     /// being cleaned is already synced, and the next startup must know that. The journal must
     /// not keep batches either, whose positions the new segments invalidate.
     fn checkpoint_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
-        let registry = &self.shared.registry;
+        let registry = &self.registry;
         let directory = partition.directory();
         let retired = registry.checkpoint_journal(&directory, CheckpointScope::Everything);
         let written =
@@ -373,7 +358,7 @@ impl Worker {
 
     fn write_checkpoint(&self, partition: &Partition, round: &Round) {
         let kind = Checkpoint::Cleaner;
-        let written = self.shared.registry.write_checkpoint(&partition.directory(), kind);
+        let written = self.registry.write_checkpoint(&partition.directory(), kind);
         if let Err(error) = written.and_then(|()| round.unmark()) {
             // The only consequence is that the next run cleans this range again.
             warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; the cleaned range may be cleaned again after a restart");
@@ -382,7 +367,7 @@ impl Worker {
 
     /// Updates the metrics after each group of segments, because a large log takes a while.
     fn count_io(&self, before: CleanerStats, now: CleanerStats) {
-        let metrics = &self.shared.metrics;
+        let metrics = &self.metrics;
         metrics.cleaner_bytes_read.add(now.bytes_read - before.bytes_read);
         metrics.cleaner_bytes_written.add(now.bytes_kept - before.bytes_kept);
     }
@@ -396,7 +381,7 @@ impl Worker {
     ) {
         let stats = round.stats();
         let (keys, map_bytes) = round.map_size();
-        let elapsed = self.shared.env.clock.monotonic().saturating_sub(started_at);
+        let elapsed = self.env.clock.monotonic().saturating_sub(started_at);
         info!(
             partition = %partition.name(),
             from = %assessment.range.from,
@@ -442,7 +427,7 @@ impl Worker {
 
     fn mark_uncleanable(&self, partition: &Partition, failure: CleaningFailure, reason: &str) {
         if partition.cleaning().mark_uncleanable() {
-            self.shared.metrics.cleaner_uncleanable.of(failure).increment();
+            self.metrics.cleaner_uncleanable.of(failure).increment();
             error!(partition = %partition.name(), reason, "log cleaning failed; marking the partition uncleanable until the broker restarts");
         }
     }

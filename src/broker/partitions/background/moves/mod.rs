@@ -28,12 +28,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use highwater_env::spawn_thread;
+use highwater_env::{Env, Shutdown, spawn_thread};
+use highwater_metadata::{DirectoryAssignment, MetadataStore};
+use highwater_observe::Metrics;
 use highwater_types::{Offset, TopicId, TopicPartition};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub(crate) use self::mover::MoverShared;
+use crate::context::Context;
 use crate::log_dir::LogDir;
+use crate::registry::PartitionRegistry;
+use crate::scheduler::Scheduler;
 
 /// The move of one partition to another log directory.
 #[derive(Debug)]
@@ -90,6 +94,11 @@ impl Move {
         self.copied_bytes.load(Ordering::Acquire)
     }
 
+    fn assignment_to(&self, directory: &LogDir) -> Vec<DirectoryAssignment> {
+        let partition = self.name.partition;
+        vec![DirectoryAssignment { topic: self.topic, partition, directory: directory.id() }]
+    }
+
     fn record_progress(&self, copied_to: Offset, bytes: u64) {
         self.copied_to.store(copied_to.get(), Ordering::Release);
         self.copied_bytes.store(bytes, Ordering::Release);
@@ -111,7 +120,12 @@ impl Move {
 /// All moves in progress, and the threads that run them.
 #[derive(Debug)]
 pub struct Moves {
-    shared: MoverShared,
+    env: Env,
+    registry: Arc<PartitionRegistry>,
+    metadata: Arc<MetadataStore>,
+    scheduler: Arc<Scheduler>,
+    metrics: Arc<Metrics>,
+    shutdown: Shutdown,
     /// One per log directory, the default of Kafka's `num.replica.alter.log.dirs.threads`.
     threads_max: usize,
     requests: Mutex<()>,
@@ -130,11 +144,15 @@ struct State {
 }
 
 impl Moves {
-    pub fn new(shared: MoverShared, threads_max: usize) -> Arc<Self> {
-        let threads_max = threads_max.max(1);
+    pub(super) fn new(context: &Context) -> Arc<Self> {
         Arc::new(Self {
-            shared,
-            threads_max,
+            env: context.env.clone(),
+            registry: Arc::clone(&context.partitions),
+            metadata: Arc::clone(&context.metadata),
+            scheduler: Arc::clone(&context.scheduler),
+            metrics: Arc::clone(&context.metrics),
+            shutdown: context.shutdown.clone(),
+            threads_max: context.partitions.directories().len().max(1),
             requests: Mutex::new(()),
             state: Mutex::default(),
             thread_ended: Condvar::new(),
@@ -194,12 +212,12 @@ impl Moves {
             self.delete_future_log(&job);
         }
         self.move_ended.notify_all();
-        self.shared.metrics.moves_running.set(self.count());
+        self.metrics.moves_running.set(self.count());
     }
 
     /// Cancels the moves of deleted topics. Blocks.
     pub(crate) fn cancel_deleted(&self) {
-        let image = self.shared.metadata.image();
+        let image = self.metadata.image();
         for job in self.all().iter().filter(|job| image.topic_by_id(job.topic).is_none()) {
             self.cancel(&job.name);
         }
@@ -215,7 +233,7 @@ impl Moves {
     }
 
     fn is_closing(&self) -> bool {
-        self.state.lock().closing || self.shared.shutdown.is_requested()
+        self.state.lock().closing || self.shutdown.is_requested()
     }
 
     fn count(&self) -> i64 {
@@ -225,7 +243,7 @@ impl Moves {
     /// Runs queued moves until none is left.
     fn run(&self) {
         while let Some(job) = self.next() {
-            self.shared.metrics.moves_running.set(self.count());
+            self.metrics.moves_running.set(self.count());
             self.run_move(&job);
             let mut state = self.state.lock();
             if state.moves.get(&job.name).is_some_and(|other| Arc::ptr_eq(other, &job)) {
@@ -233,7 +251,7 @@ impl Moves {
                 self.move_ended.notify_all();
             }
             drop(state);
-            self.shared.metrics.moves_running.set(self.count());
+            self.metrics.moves_running.set(self.count());
         }
     }
 

@@ -5,19 +5,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_env::{Env, Shutdown, is_resource_exhausted};
+use highwater_env::is_resource_exhausted;
 use highwater_log::compaction::{Cancelled, Throttler};
 use highwater_log::moving::{CopyError, FutureLog};
-use highwater_metadata::{DirectoryAssignment, MetadataStore};
-use highwater_observe::{Metrics, error, info, warn};
+use highwater_observe::{error, info, warn};
 use highwater_storage::deleted_name;
 use highwater_storage::journal::CheckpointScope;
 
 use super::{Move, Moves};
+use crate::background::housekeeping::write_checkpoints;
 use crate::log_dir::{CHECKPOINTS, FutureLogOffsets, LogDir};
 use crate::partition::{Appender, Partition};
-use crate::registry::{Lookup, PartitionRegistry};
-use crate::scheduler::{Job, Scheduler};
+use crate::registry::Lookup;
+use crate::scheduler::Job;
 
 /// The most bytes to copy while the partition is locked, which takes a few milliseconds.
 const LOCKED_COPY_BYTES_MAX: u64 = 1 << 20;
@@ -28,17 +28,6 @@ const RESTARTS_MAX: usize = 100;
 
 /// Attempts at a copy that fails for lack of file descriptors.
 const ATTEMPTS_MAX: usize = 3;
-
-/// The handles that all moves share.
-#[derive(Debug)]
-pub struct MoverShared {
-    pub env: Env,
-    pub registry: Arc<PartitionRegistry>,
-    pub metadata: Arc<MetadataStore>,
-    pub scheduler: Arc<Scheduler>,
-    pub metrics: Arc<Metrics>,
-    pub shutdown: Shutdown,
-}
 
 /// Why a move did not complete.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +64,7 @@ struct MoveThrottler<'m> {
 
 impl Throttler for MoveThrottler<'_> {
     fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
-        self.moves.shared.metrics.moved_bytes.add(bytes);
+        self.moves.metrics.moved_bytes.add(bytes);
         let must_stop = self.job.is_stopped()
             || self.partition.is_retired()
             || self.partition.directory().is_offline()
@@ -100,7 +89,7 @@ impl Moves {
         let to = job.to.path().display();
         match result {
             Ok(Ok(())) => {
-                self.shared.metrics.moves_made.increment();
+                self.metrics.moves_made.increment();
                 info!(partition = %name, to = %to, bytes = job.copied_bytes(), "moved the partition to another log directory");
             }
             Ok(Err(MoveError::Copy(CopyError::Stopped))) => {
@@ -108,12 +97,12 @@ impl Moves {
                 self.delete_future_log(job);
             }
             Ok(Err(error)) => {
-                self.shared.metrics.moves_failed.increment();
+                self.metrics.moves_failed.increment();
                 error!(partition = %name, to = %to, %error, "failed to move the partition to another log directory");
                 self.handle_failure(job, &error);
             }
             Err(_) => {
-                self.shared.metrics.moves_failed.increment();
+                self.metrics.moves_failed.increment();
                 error!(partition = %name, to = %to, "the partition move panicked and was abandoned");
             }
         }
@@ -141,17 +130,17 @@ impl Moves {
         if resumes_later || source_failed || job.to.is_offline() {
             return;
         }
-        if let Err(error) = FutureLog::remove(self.shared.env.files.as_ref(), &job.future) {
+        if let Err(error) = FutureLog::remove(self.env.files.as_ref(), &job.future) {
             warn!(directory = %job.future.display(), %error, "failed to delete an unfinished future log; retrying in the background");
-            self.shared.scheduler.schedule(0, Job::RemoveDirectory(job.future.clone()));
+            self.scheduler.schedule(0, Job::RemoveDirectory(job.future.clone()));
         }
     }
 
     fn open(&self, job: &Move) -> Result<Arc<Partition>, MoveError> {
-        let image = self.shared.metadata.image();
+        let image = self.metadata.image();
         let stopped = || MoveError::Copy(CopyError::Stopped);
         let topic = image.topic_by_id(job.topic).ok_or_else(stopped)?;
-        match self.shared.registry.find(topic, job.name.partition) {
+        match self.registry.find(topic, job.name.partition) {
             Lookup::Open(partition) => Ok(partition),
             Lookup::Closed(closed) => {
                 closed.ensure_open().map_err(|e| MoveError::Open(e.to_string()))
@@ -163,7 +152,7 @@ impl Moves {
     /// Copies and switches. If resources ran out although the target has disk space, file
     /// descriptors were short, so this closes idle logs and starts again.
     fn copy_with_retries(&self, job: &Move) -> Result<(), MoveError> {
-        let files = self.shared.env.files.as_ref();
+        let files = self.env.files.as_ref();
         for _ in 1..ATTEMPTS_MAX {
             let result = self.copy_and_switch(job);
             if !matches!(result, Err(MoveError::Copy(CopyError::NoRoom))) {
@@ -191,9 +180,9 @@ impl Moves {
         }
         drop(view);
         // The target's journal may have batches from before the partition left that directory.
-        let retired = self.shared.registry.checkpoint_journal(&job.to, CheckpointScope::Everything);
+        let retired = self.registry.checkpoint_journal(&job.to, CheckpointScope::Everything);
         retired.map_err(CopyError::from_target)?;
-        let mut copy = FutureLog::begin(&self.shared.env.files, &job.future, job.topic)?;
+        let mut copy = FutureLog::begin(&self.env.files, &job.future, job.topic)?;
         // The limit doubles after each pass, so a log that grows faster than it is copied still
         // finishes: the last part is copied with appends blocked.
         let mut locked_copy_bytes_max = LOCKED_COPY_BYTES_MAX;
@@ -249,18 +238,9 @@ impl Moves {
         // All writes must succeed, because the files may still hold entries of a deleted topic with
         // this name.
         for kind in CHECKPOINTS {
-            self.shared.registry.write_checkpoint(&job.to, kind).map_err(CopyError::from_target)?;
+            self.registry.write_checkpoint(&job.to, kind).map_err(CopyError::from_target)?;
         }
         Ok(incoming)
-    }
-
-    fn write_checkpoints(&self, directory: &Arc<LogDir>) {
-        for kind in CHECKPOINTS {
-            if let Err(error) = self.shared.registry.write_checkpoint(directory, kind) {
-                warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
-                directory.mark_changed();
-            }
-        }
     }
 
     /// Copies the remainder and switches to the future log, if little is left and no other thread
@@ -284,7 +264,7 @@ impl Moves {
         // Send appends to the blocking pool until the switch is over.
         partition.unprepare();
         let mut appender = partition.lock();
-        let locked_at = self.shared.env.clock.monotonic();
+        let locked_at = self.env.clock.monotonic();
         let must_stop = job.is_stopped() || partition.is_retired() || slot.removed;
         if must_stop
             || partition.directory().is_offline()
@@ -311,11 +291,11 @@ impl Moves {
         }
         job.record_progress(copy.end(), copy.bytes());
         drop(appender);
-        let blocked_for = self.shared.env.clock.monotonic().saturating_sub(locked_at);
+        let blocked_for = self.env.clock.monotonic().saturating_sub(locked_at);
         info!(partition = %job.name, blocked_us = blocked_for.as_micros(), "appends were blocked during the switch to the future log");
         committed?;
-        self.write_checkpoints(&job.to);
-        self.write_checkpoints(&from);
+        write_checkpoints(&self.registry, &job.to);
+        write_checkpoints(&self.registry, &from);
         Ok(SwitchOutcome::Yes)
     }
 
@@ -329,12 +309,12 @@ impl Moves {
     ) -> Result<(), MoveError> {
         let from = Arc::clone(&partition.directory());
         let to = &job.to;
-        let files = self.shared.env.files.as_ref();
+        let files = self.env.files.as_ref();
         self.assign(job)?;
         let future: Arc<Path> = job.future.as_path().into();
         // Point readers to the future log, so that the source can be removed.
         appender.log.relocate(&future, || Ok(())).map_err(MoveError::RenameSource)?;
-        let deleted_path = from.path().join(deleted_name(&job.name, self.shared.env.random.uuid()));
+        let deleted_path = from.path().join(deleted_name(&job.name, self.env.random.uuid()));
         let deleted_path: Arc<Path> = deleted_path.into();
         let source: Arc<Path> = from.path().join(job.name.to_string()).into();
         let mut deferred = Vec::new();
@@ -367,15 +347,15 @@ impl Moves {
         appender.log.finish_move();
         appender.log.defer_directory_syncs(deferred);
         partition.moved(appender, to);
-        self.shared.registry.placement().moved(&job.name, to);
+        self.registry.placement().moved(&job.name, to);
         let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
-        self.shared.scheduler.schedule(delay_ms, Job::RemoveDirectory(deleted_path.to_path_buf()));
+        self.scheduler.schedule(delay_ms, Job::RemoveDirectory(deleted_path.to_path_buf()));
         Ok(())
     }
 
-    /// Undoes a commit whose rename failed because the disk was full. `gone` is the source's new
-    /// name, if it was renamed. Nothing has been appended since, so the source and the future log
-    /// are identical. Returns true on success.
+    /// Undoes a commit whose rename failed because the disk was full. `deleted_path` is the
+    /// source's new name, if it was renamed. Nothing has been appended since, so the source and the
+    /// future log are identical. Returns true on success.
     fn roll_back(
         &self,
         job: &Move,
@@ -383,17 +363,12 @@ impl Moves {
         appender: &mut Appender,
         deleted_path: Option<&Path>,
     ) -> bool {
-        let files = self.shared.env.files.as_ref();
+        let files = self.env.files.as_ref();
         let source: Arc<Path> = from.path().join(job.name.to_string()).into();
         let rename_back =
             || deleted_path.map_or(Ok(()), |deleted_path| files.rename(deleted_path, &source));
-        let assignment = DirectoryAssignment {
-            topic: job.topic,
-            partition: job.name.partition,
-            directory: from.id(),
-        };
         appender.log.retire_directory(&source, rename_back).and_then(|()| from.sync_dir()).is_ok()
-            && self.shared.metadata.assign_directories(vec![assignment]).is_ok()
+            && self.metadata.assign_directories(job.assignment_to(from)).is_ok()
             && appender.log.relocate(&source, || Ok(())).is_ok()
     }
 
@@ -401,15 +376,10 @@ impl Moves {
     /// reached the metadata log, so the future log is then deleted: the next startup must not
     /// promote it, because appends continue in the source.
     fn assign(&self, job: &Move) -> Result<(), MoveError> {
-        let assignment = DirectoryAssignment {
-            topic: job.topic,
-            partition: job.name.partition,
-            directory: job.to.id(),
-        };
-        let Err(error) = self.shared.metadata.assign_directories(vec![assignment]) else {
+        let Err(error) = self.metadata.assign_directories(job.assignment_to(&job.to)) else {
             return Ok(());
         };
-        let files = self.shared.env.files.as_ref();
+        let files = self.env.files.as_ref();
         let removed = FutureLog::remove(files, &job.future).and_then(|()| job.to.sync_dir());
         if let Err(error) = removed {
             job.to.fail(&format!("deleting the future log of {} failed: {error}", job.name));

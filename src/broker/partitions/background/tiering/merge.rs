@@ -42,8 +42,8 @@ impl Worker {
         let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
         let log = &TieredLog::of(partition.as_ref())?;
         let Some(plan) = plan(log) else { return Ok(false) };
-        let Self { storage, registry, queue, scheduler, .. } = self;
-        let throttler = &Pass { partition, storage, registry, queue, scheduler };
+        let storage = &self.storage;
+        let throttler = &Pass { worker: self, partition };
         let leader_epoch = partition.leader_epoch();
         let uploaded =
             Uploader { tier, log, storage, leader_epoch, throttler }.upload_merged(&plan)?;

@@ -122,8 +122,7 @@ impl TieringThreads {
     /// Uploads all sealed segments of a partition on the calling thread. The threads must not have
     /// been started. Blocks.
     pub fn upload_sealed(&self, partition: &Arc<Partition>) -> Result<(), TierError> {
-        let Worker { storage, registry, queue, scheduler, .. } = &*self.worker;
-        while matches!(Pass { partition, storage, registry, queue, scheduler }.run()?, Next::Now) {}
+        while matches!(Pass { worker: &self.worker, partition }.run()?, Next::Now) {}
         Ok(())
     }
 
@@ -173,8 +172,7 @@ impl Worker {
     }
 
     fn tier(&self, partition: &Arc<Partition>) {
-        let Self { storage, registry, queue, scheduler, .. } = self;
-        let result = Pass { partition, storage, registry, queue, scheduler }.run();
+        let result = Pass { worker: self, partition }.run();
         if partition.is_released() {
             return;
         }
@@ -182,7 +180,7 @@ impl Worker {
             // An upload may have ended after the objects of the topic were deleted.
             return self.defer_sweep(RETRY_MS);
         }
-        if result.is_ok() && registry.deployment.disk_is_cache() {
+        if result.is_ok() && self.registry.deployment.disk_is_cache() {
             self.merges.add(Task::Partition(Arc::clone(partition)));
         }
         let delay_ms = match result {
@@ -236,11 +234,12 @@ impl Worker {
                 continue;
             }
             let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
-            for index in indexes
-                .filter(|index| !self.queue.is_closed() && self.registry.holds(topic, *index))
-            {
-                if let Lookup::Closed(closed) = self.registry.find_replica(topic, index) {
-                    // `open` reports its own failures.
+            for index in indexes {
+                if !self.queue.is_closed()
+                    && self.registry.holds(topic, index)
+                    && let Lookup::Closed(closed) = self.registry.find_replica(topic, index)
+                {
+                    // `ensure_open` reports its own failures.
                     let _ = closed.ensure_open();
                 }
             }

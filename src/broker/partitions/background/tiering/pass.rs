@@ -6,13 +6,11 @@ use std::sync::Arc;
 use highwater_config::{Tiering, TieringLimits};
 use highwater_log::compaction::{Cancelled, Throttler};
 use highwater_log::tiering::{TierError, TieredLog, Uploaded, Uploader};
-use highwater_storage::remote::RemoteStorage;
 use highwater_types::{Offset, Timestamp};
 
-use super::queue::TaskQueue;
+use super::Worker;
 use crate::partition::Partition;
-use crate::registry::PartitionRegistry;
-use crate::scheduler::{Job, Scheduler};
+use crate::scheduler::Job;
 
 /// How often a partition whose tiering is turned off checks whether its records are still held.
 const HELD_RETRY_MS: i64 = 1_000;
@@ -27,11 +25,8 @@ pub(super) enum Next {
 
 #[derive(Debug)]
 pub(super) struct Pass<'a> {
+    pub(super) worker: &'a Worker,
     pub(super) partition: &'a Arc<Partition>,
-    pub(super) storage: &'a RemoteStorage,
-    pub(super) registry: &'a Arc<PartitionRegistry>,
-    pub(super) queue: &'a TaskQueue,
-    pub(super) scheduler: &'a Scheduler,
 }
 
 impl Pass<'_> {
@@ -41,7 +36,7 @@ impl Pass<'_> {
         let tier = self.partition.tier();
         let tiering = partition.topic().policy().tiering;
         let has_more = match tiering {
-            Tiering::On(limits) if self.storage.is_short_of_space() => {
+            Tiering::On(limits) if self.worker.storage.is_short_of_space() => {
                 self.offload(&TieringLimits { local_retention_bytes: 0, ..limits })
             }
             Tiering::On(limits) => self.offload(&limits),
@@ -55,14 +50,14 @@ impl Pass<'_> {
                 tier.lock().remove_expired(partition).map(|()| false)
             }
         };
-        has_more.as_ref().err().into_iter().for_each(|error| partition.check_tier_error(error));
+        let has_more = has_more.inspect_err(|error| partition.check_tier_error(error));
         // Objects are deleted even while nothing can be uploaded.
-        let next = tier.delete_unused(partition, self.storage);
+        let next = tier.delete_unused(partition, &self.worker.storage);
         let has_more = has_more?;
         let next = next?;
         let is_empty = partition.offsets().view.tiered_end() == Some(Offset::ZERO);
         if is_empty && next.is_none() && !matches!(tiering, Tiering::On(_)) {
-            self.registry.record_deletions(partition);
+            self.worker.registry.record_deletions(partition);
             let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
             tier.lock().destroy(partition)?;
             self.partition.request_cleaning_check();
@@ -74,7 +69,7 @@ impl Pass<'_> {
     /// are not yet known.
     fn needs_remote_records(&self) -> bool {
         let view = self.partition.offsets().view;
-        self.registry.delivery_context.is_recovering()
+        self.worker.registry.delivery_context.is_recovering()
             || self.partition.deletable_end().max(view.log_start) < view.local_start()
     }
 
@@ -84,7 +79,7 @@ impl Pass<'_> {
         let tier = self.partition.tier();
         if !partition.has_tier_manifest() {
             let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
-            tier.lock().create(partition, partition.index(), self.storage)?;
+            tier.lock().create(partition, partition.index(), &self.worker.storage)?;
         }
         let mut uploaded = Vec::new();
         let has_more = self.upload(limits, &mut uploaded);
@@ -92,19 +87,19 @@ impl Pass<'_> {
         // deleted the objects.
         let is_extended = !uploaded.is_empty();
         let is_owner = match is_extended {
-            true => self.storage.renew_claim().is_ok(),
-            false => self.storage.is_owner(),
+            true => self.worker.storage.renew_claim().is_ok(),
+            false => self.worker.storage.is_owner(),
         };
         let deletable_end = if is_owner { partition.locally_deletable_end() } else { Offset::ZERO };
         let local_start = partition.offsets().view.local_start();
         // What was uploaded before a failure is committed too.
         tier.lock().add(partition, uploaded, limits, deletable_end)?;
         if partition.offsets().view.local_start() > local_start {
-            self.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
+            self.worker.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
         }
         if is_extended {
             self.partition.request_cleaning_check();
-            self.storage.renew_claim()?;
+            self.worker.storage.renew_claim()?;
         }
         has_more
     }
@@ -124,7 +119,7 @@ impl Pass<'_> {
         let uploader = Uploader {
             tier: partition.tier(),
             log,
-            storage: self.storage,
+            storage: &self.worker.storage,
             leader_epoch: partition.leader_epoch(),
             throttler: self,
         };
@@ -137,6 +132,10 @@ impl Pass<'_> {
 
 impl Throttler for Pass<'_> {
     fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
-        if self.partition.is_retired() || self.queue.is_closed() { Err(Cancelled) } else { Ok(()) }
+        if self.partition.is_retired() || self.worker.queue.is_closed() {
+            Err(Cancelled)
+        } else {
+            Ok(())
+        }
     }
 }
