@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use highwater_config::{Durability, TopicSettings};
+use highwater_config::Durability;
 
 use super::log_dir::{DirectoryEvent, DirectoryListener, LogDir};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
@@ -28,9 +28,7 @@ pub struct PartitionEventHandler {
 impl PartitionListener for PartitionEventHandler {
     fn on_event(&self, partition: &Partition, event: PartitionEvent) {
         match event {
-            PartitionEvent::Appended => {
-                schedule_sync(&self.scheduler, partition, &partition.topic().policy().settings);
-            }
+            PartitionEvent::Appended => self.schedule_sync(partition),
             PartitionEvent::SyncRequested => self.persistence.request_sync(partition),
             PartitionEvent::ClosingSyncRequested => {
                 self.persistence.request_closing_sync(partition)
@@ -68,29 +66,25 @@ impl PartitionListener for PartitionEventHandler {
 }
 
 impl PartitionEventHandler {
+    /// Schedules the sync that `flush.ms` or interval durability requires, counted from the first
+    /// unsynced append.
+    fn schedule_sync(&self, partition: &Partition) {
+        let settings = &partition.topic().policy().settings;
+        let interval_ms = match settings.durability {
+            Durability::Interval { every, .. } => every.as_millis().try_into().unwrap_or(i64::MAX),
+            Durability::Fsync | Durability::Os => i64::MAX,
+        };
+        let delay_ms = settings.flush_ms.min(interval_ms);
+        if delay_ms < i64::MAX {
+            self.scheduler.schedule(delay_ms.max(0), Job::Sync(partition.downgrade()));
+        }
+    }
     /// Does nothing if the topic is not compacted or a check is already pending.
     fn schedule_cleaning_check(&self, partition: &Partition) {
         let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;
         if is_compacted && partition.cleaning().mark_pending() {
             self.scheduler.schedule(0, Job::StartCleanerBackoff(partition.downgrade()));
         }
-    }
-}
-
-/// Schedules the sync that `flush.ms` or interval durability requires, counted from the first
-/// unsynced append.
-pub(crate) fn schedule_sync(
-    scheduler: &Scheduler,
-    partition: &Partition,
-    settings: &TopicSettings,
-) {
-    let interval_ms = match settings.durability {
-        Durability::Interval { every, .. } => i64::try_from(every.as_millis()).unwrap_or(i64::MAX),
-        Durability::Fsync | Durability::Os => i64::MAX,
-    };
-    let delay_ms = settings.flush_ms.min(interval_ms);
-    if delay_ms < i64::MAX {
-        scheduler.schedule(delay_ms.max(0), Job::Sync(partition.downgrade()));
     }
 }
 

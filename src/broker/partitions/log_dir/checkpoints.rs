@@ -1,8 +1,6 @@
 //! The offset checkpoints of a log directory: the entries read at startup, the entries of future
 //! logs, and writing the files. The registry collects the current values.
 //!
-//! The checkpoint entries of one log directory that belong to no current log.
-//!
 //! Kafka's checkpoints are keyed by topic name, so the entries of a deleted topic would apply to a
 //! later topic of the same name. They are hidden in memory immediately, and removed from disk
 //! before the new topic gets a directory (see `registry::checkpoints`).
@@ -248,7 +246,7 @@ pub(super) fn read_checkpoint(
     }
 }
 
-/// Shared by all threads; the lock is never held during I/O.
+/// The checkpoint entries that belong to no current log. The lock is never held during I/O.
 #[derive(Debug, Default)]
 pub(crate) struct StaleEntries(Mutex<State>);
 

@@ -177,9 +177,11 @@ impl LogDir {
         if !directory.needs_recovery() {
             directory.mark_recovered();
         }
-        let rewrite =
-            || directory.write_checkpoint(Checkpoint::LogStart, &directory.log_start_offsets);
-        if (log_starts.needs_rewrite && rewrite().is_err()) || some_are_lost {
+        let has_rewrite_failed = log_starts.needs_rewrite
+            && directory
+                .write_checkpoint(Checkpoint::LogStart, &directory.log_start_offsets)
+                .is_err();
+        if has_rewrite_failed || some_are_lost {
             // Rewrite lost checkpoints even if no offset changes.
             directory.mark_changed();
         }
@@ -196,6 +198,11 @@ impl LogDir {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns the directory that a partition has, or would have, in this log directory.
+    pub(crate) fn path_of(&self, name: &TopicPartition) -> PathBuf {
+        self.path.join(name.to_string())
     }
 
     pub fn id(&self) -> DirectoryId {
@@ -370,10 +377,8 @@ impl LogDir {
 
     /// True if no crash can bring back an earlier directory with this name.
     pub(crate) fn is_vacant(&self, name: &TopicPartition) -> bool {
-        let is_absent =
-            || matches!(self.env.files.stat(&self.path.join(name.to_string())), Ok(None));
         self.manifest.topic_of(name).is_none()
-            && is_absent()
+            && matches!(self.env.files.stat(&self.path_of(name)), Ok(None))
             && self.unsynced_deletions.load(Ordering::SeqCst) == 0
     }
 

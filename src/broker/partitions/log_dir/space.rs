@@ -5,10 +5,6 @@
 //!
 //! Appends draw on an allowance, and the volume is measured again when that is used up. While space
 //! is short, the job in `background::space` reports it, and only that job ends the shortage.
-//!
-//! Rate-limits the log messages about a full disk: one when appends start failing, one periodically
-//! while they fail, and one when they succeed again. Each log directory has one instance, shared by
-//! all threads.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +15,7 @@ use highwater_env::DiskSpace;
 use highwater_types::TopicName;
 use parking_lot::Mutex;
 
-use super::{DirectoryEvent, LogDir};
+use super::{DirectoryEvent, LogDir, millis};
 
 /// The block size of most file systems.
 const BLOCK_BYTES: u64 = 4 << 10;
@@ -182,7 +178,8 @@ impl LogDir {
 /// The minimum interval between messages, however many appends are rejected.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Tracks whether appends are failing for lack of disk space or file descriptors.
+/// Rate-limits the messages about appends that fail for lack of disk space or file descriptors: one
+/// when they start failing, one periodically while they fail, and one when they succeed again.
 #[derive(Debug, Default)]
 pub struct DiskFullState {
     /// A failure has been logged, and no append has succeeded since.
@@ -199,8 +196,8 @@ impl DiskFullState {
     pub fn rejected(&self, now: Duration) -> Option<u64> {
         self.rejected.fetch_add(1, Ordering::Relaxed);
         let until_ms = self.next_log_at_ms.load(Ordering::Relaxed);
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        let next_ms = now_ms.saturating_add(LOG_INTERVAL.as_millis() as u64);
+        let now_ms = millis(now);
+        let next_ms = now_ms.saturating_add(millis(LOG_INTERVAL));
         let relaxed = Ordering::Relaxed;
         let should_log = now_ms >= until_ms
             && self.next_log_at_ms.compare_exchange(until_ms, next_ms, relaxed, relaxed).is_ok();

@@ -9,6 +9,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::millis;
+
 /// Appends of one request that take longer than this count as slow.
 const SLOW_APPEND: Duration = Duration::from_millis(5);
 
@@ -68,10 +70,6 @@ impl StallDetector {
         self.suspected_until_ms.fetch_max(millis(now + SUSPICION_PERIOD), Ordering::Relaxed);
         probe.has_blocked(switches)
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

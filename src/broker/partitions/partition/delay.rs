@@ -87,12 +87,9 @@ impl Partition {
             }
             let is_transient = is_cache_miss(&error) || is_store_error(&error);
             if is_transient && !Mistake::KeepFailedDelayLookup.is_planted() {
-                let retry = Arc::clone(queue).retry_restore(
-                    self.downgrade(),
-                    view.log_end,
-                    started,
-                    is_reported,
-                );
+                let queue = Arc::clone(queue);
+                let retry =
+                    queue.retry_restore(self.downgrade(), view.log_end, started, is_reported);
                 drop(env::spawn(retry));
             }
             // Later appends join the second entry, so that a retry can replace the first.
@@ -205,9 +202,8 @@ impl DelayQueue {
             };
             let find = move || {
                 let hidden = find_hidden(&partition.view(), end, started, now_micros, delay_ms);
-                match &hidden {
-                    Err(error) if !is_reported => partition.report_unreadable_delay(error),
-                    _ => {}
+                if !is_reported && let Err(error) = &hidden {
+                    partition.report_unreadable_delay(error);
                 }
                 hidden
             };

@@ -111,11 +111,8 @@ impl Partition {
             return;
         }
         let is_settled = |holds: &Holds| {
-            holds
-                .first_for(HoldReason::DeadLetter)
-                .into_iter()
-                .chain(holds.leases.first_held())
-                .all(|from| from >= end)
+            let firsts = [holds.first_for(HoldReason::DeadLetter), holds.leases.first_held()];
+            firsts.into_iter().flatten().all(|from| from >= end)
                 && (!is_schedule || holds.schedule.is_some_and(|schedule| schedule.replayed >= end))
         };
         // The partition keeps the sender alive, so this cannot fail.
@@ -180,10 +177,9 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
+        let this = (self.reason, self.from);
         self.partition.holds().send_modify(|holds| {
-            if let Some(position) =
-                holds.taken.iter().position(|taken| *taken == (self.reason, self.from))
-            {
+            if let Some(position) = holds.taken.iter().position(|taken| *taken == this) {
                 holds.taken.swap_remove(position);
             }
         });

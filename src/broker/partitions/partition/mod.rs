@@ -251,7 +251,7 @@ impl Partition {
 
     /// Returns the partition's own directory. A move or the deletion of the topic changes it.
     pub fn path(&self) -> PathBuf {
-        self.directory().path().join(self.name().to_string())
+        self.directory().path_of(&self.name())
     }
 
     pub fn slot(&self) -> &Slot {

@@ -7,11 +7,9 @@
 //! The members of a share group compete for the same records, so they wait in a queue, and an
 //! append wakes only the first. That one wakes the next if it leaves records behind.
 //!
-//! A delayed fetch: a long poll that waits for `fetch.min.bytes` (Kafka's `DelayedFetch`).
-//!
-//! It is registered in the purgatory of every partition that it reads. It counts down the missing
-//! bytes as they become visible, and wakes its task once. The fetch registers, checks its
-//! partitions again and only then waits, so it cannot miss an append. The wait itself is in
+//! A delayed fetch is registered in the purgatory of every partition that it reads. It counts down
+//! the missing bytes as they become visible, and wakes its task once. The fetch registers, checks
+//! its partitions again and only then waits, so it cannot miss an append. The wait itself is in
 //! `data::fetch`.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -181,7 +179,7 @@ fn wake_first(queue: &mut VecDeque<Arc<DelayedFetch>>) {
     }
 }
 
-/// A fetch that waits for more data.
+/// A long poll that waits for `fetch.min.bytes` (Kafka's `DelayedFetch`).
 #[derive(Debug)]
 pub struct DelayedFetch {
     /// The bytes that the fetch still needs; 0 once it has been woken.

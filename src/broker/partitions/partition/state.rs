@@ -9,9 +9,6 @@
 //! | `Broken` | it is retired | `RetiredBroken` |
 //!
 //! Any other event changes nothing, so no partition serves again.
-//!
-//! How a partition stops accepting appends: its topic is deleted, its log directory goes offline,
-//! or its own files become unusable.
 
 use std::error::Error;
 use std::io;

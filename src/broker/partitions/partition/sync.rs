@@ -1,12 +1,5 @@
 //! The partition's side of a sync: requesting it, waiting for it, handing the work to a sync
 //! thread, and completing or retrying it.
-//!
-//! A response that waits until appends to one or more partitions are durable (the counterpart of
-//! Kafka's `DelayedProduce`).
-//!
-//! The response future owns the waiter. Each partition holds a reference until the appended offset
-//! is synced or the partition fails, and the last release wakes the future. The waiter carries no
-//! results: the future reads the outcome from each partition afterwards.
 
 use std::future::poll_fn;
 use std::path::PathBuf;
@@ -266,7 +259,11 @@ impl Partition {
     }
 }
 
-/// Counts the partitions that are not yet synced.
+/// Counts the partitions whose appends a response waits for (Kafka's `DelayedProduce`).
+///
+/// The response future owns the waiter. Each partition holds a reference until the appended offset
+/// is synced or the partition fails, and the last release wakes the future. The waiter carries no
+/// results: the future reads the outcome from each partition afterwards.
 #[derive(Debug, Default)]
 pub struct SyncWaiter {
     pending: AtomicUsize,

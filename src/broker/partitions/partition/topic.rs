@@ -106,15 +106,6 @@ pub struct SlotState {
     pub(crate) reopen_is_scheduled: bool,
 }
 
-impl SlotState {
-    /// Records whether a failure to open the log has been logged, and returns the previous value.
-    pub(crate) fn replace_failure_logged(&mut self, is_logged: bool) -> bool {
-        let was_logged = self.failure_logged;
-        self.failure_logged = is_logged;
-        was_logged
-    }
-}
-
 impl TopicPartitions {
     /// Creates a topic without slots.
     pub fn new(

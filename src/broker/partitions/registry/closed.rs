@@ -1,7 +1,6 @@
 //! What is known about a partition without opening its log.
 //!
-//! Partitions that have never been written to. They have no directory, and reading them must not
-//! create one.
+//! A partition that has never been written to has no directory, and reading it must not create one.
 
 use std::io;
 use std::path::Path;
@@ -57,8 +56,12 @@ impl ClosedPartition {
     /// Returns true if a log directory holds the partition. Idle consumers ask this for each of
     /// their partitions in every fetch, so the slot answers for one that was never placed.
     fn is_placed(&self) -> bool {
-        self.slot.was_placed.load(Ordering::Acquire)
-            && self.registry.placement.found(&self.topic.name, self.slot.index).is_some()
+        self.slot.was_placed.load(Ordering::Acquire) && self.log_dir().is_some()
+    }
+
+    /// Returns the log directory that holds the partition.
+    pub(super) fn log_dir(&self) -> Option<Arc<LogDir>> {
+        self.registry.placement.found(&self.topic.name, self.slot.index)
     }
 
     /// Records that `log_dir` holds the partition from now on.
@@ -93,25 +96,18 @@ impl ClosedPartition {
     pub fn purgatory(&self) -> &FetchPurgatory {
         self.slot.purgatory()
     }
-}
-
-/// The size and start of a log that is not open.
-impl super::ClosedPartition {
     pub fn checkpointed_log_start_offset(&self) -> Offset {
-        let log_dir = self.registry.placement.found(&self.topic.name, self.slot.index);
-        let entry = log_dir
-            .and_then(|log_dir| log_dir.checkpoint_entry(Checkpoint::LogStart, &self.name()));
-        entry.unwrap_or(Offset::ZERO)
+        let Some(log_dir) = self.log_dir() else { return Offset::ZERO };
+        log_dir.checkpoint_entry(Checkpoint::LogStart, &self.name()).unwrap_or(Offset::ZERO)
     }
 
     /// Returns the total segment size, or `None` if it cannot be read. Blocks.
     pub fn size_bytes(&self) -> Option<u64> {
-        let Some(log_dir) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
+        let Some(log_dir) = self.log_dir() else {
             // The partition has never been written to.
             return self.is_directory_available().then_some(0);
         };
-        let path = log_dir.path().join(self.name().to_string());
-        size_on_disk(log_dir.env().files.as_ref(), &path).ok()
+        size_on_disk(log_dir.env().files.as_ref(), &self.path_in(&log_dir)).ok()
     }
 }
 
@@ -141,7 +137,7 @@ impl ClosedPartition {
     /// Blocks.
     pub(crate) fn is_due_for_retention(&self, now: Timestamp) -> bool {
         let name = self.name();
-        let Some(directory) = self.registry.placement.found(&name.topic, name.partition) else {
+        let Some(directory) = self.log_dir() else {
             return false;
         };
         let next = self.registry.next_retention_check.lock().get(&name).copied();
@@ -149,7 +145,7 @@ impl ClosedPartition {
             return false;
         }
         let files = directory.env().files.as_ref();
-        let path = directory.path().join(name.to_string());
+        let path = directory.path_of(&name);
         match next_check(files, &path, &self.topic.policy().settings) {
             Ok(next) if now < next && !has_deleted_records(files, &directory, &name) => {
                 self.registry.next_retention_check.lock().insert(name, next);
@@ -177,7 +173,7 @@ fn has_deleted_records(files: &dyn FileSystem, directory: &LogDir, name: &TopicP
     if start == Offset::ZERO && directory.checkpoint_entry(Checkpoint::Cleaner, name).is_none() {
         return false;
     }
-    let path = directory.path().join(name.to_string());
+    let path = directory.path_of(name);
     let entries = files.list(&path).unwrap_or_default();
     let segments = segment_bases(files, &path).unwrap_or_default();
     let oldest_end = segments.get(1).map(|(base, _)| *base);
@@ -260,7 +256,7 @@ impl PartitionRegistry {
                 {
                     continue;
                 }
-                let path = directory.path().join(name.to_string());
+                let path = directory.path_of(&name);
                 let cleaned_to = directory.checkpoint_entry(Checkpoint::Cleaner, &name);
                 let cleaned_to = cleaned_to.unwrap_or(Offset::ZERO);
                 match segments(files, &path) {

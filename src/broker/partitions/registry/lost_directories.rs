@@ -46,7 +46,7 @@ impl PartitionRegistry {
         if self.settings.lost_directory_ids().is_empty() {
             return Ok(());
         }
-        for (name, _) in self.placement.stored_partitions() {
+        for name in self.placement.stored_names() {
             if self.is_of_lost_directory(&name)
                 && let Lookup::Closed(closed) =
                     self.find_by_name(name.topic.as_str(), name.partition)
@@ -75,7 +75,7 @@ impl PartitionRegistry {
                 {
                     *held += 1;
                     lost.push(MissingLog {
-                        path: target.path().join(name.to_string()),
+                        path: target.path_of(&name),
                         name,
                         topic_id: topic.id,
                         cause: MissingCause::Directory,

@@ -125,7 +125,7 @@ impl PartitionRegistry {
         directory: &Arc<LogDir>,
     ) -> Option<MissingLog> {
         let topic_id = image.topic(name.topic.as_str())?.id;
-        let path = directory.path().join(name.to_string());
+        let path = directory.path_of(&name);
         let cause = self.find_missing(directory, &name, topic_id).ok()?.or_else(|| {
             let other = topic_id_in(directory.env().files.as_ref(), &path).ok()??;
             let is_replaced = other != topic_id && self.is_recorded(&name, topic_id);
@@ -151,8 +151,7 @@ impl PartitionRegistry {
             self.report_unavailable();
         }
         absent.iter().for_each(|name| self.check_directory_of(name));
-        let mut names: Vec<_> =
-            self.placement.stored_partitions().into_iter().map(|stored| stored.0).collect();
+        let mut names = self.placement.stored_names();
         let later = names.split_off(names.len().min(CHECKED_AT_STARTUP_MAX));
         names.iter().for_each(|name| self.check_directory_of(name));
         if !later.is_empty() {
@@ -166,7 +165,7 @@ impl PartitionRegistry {
         let image = self.metadata.image();
         let Some(topic) = image.topic(name.topic.as_str()) else { return };
         let Some(directory) = self.placement.found(&name.topic, name.partition) else { return };
-        let path = directory.path().join(name.to_string());
+        let path = directory.path_of(name);
         if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
             if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
                 // `open` checks again under the slot's lock, and reports the failure.
@@ -208,7 +207,7 @@ impl PartitionRegistry {
         topic: TopicId,
     ) -> io::Result<Option<MissingCause>> {
         let files = directory.env().files.as_ref();
-        let path = directory.path().join(name.to_string());
+        let path = directory.path_of(name);
         let segments = match segment_bases(files, &path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let target = files.link_target(&path)?;

@@ -308,19 +308,15 @@ impl PartitionRegistry {
         if partitions.slot(index).is_none() {
             self.grow(&partitions, topic);
         }
-        match partitions.slot(index) {
-            Some(slot) => Lookup::Closed(ClosedPartition {
-                registry: Arc::clone(self),
-                topic: partitions,
-                leader_epoch: state.leader_epoch,
-                rejection: match slot.is_withheld.load(Ordering::Acquire) {
-                    true => Some(Rejection::NotLeader),
-                    false => rejection,
-                },
-                slot,
-            }),
-            None => Lookup::Unknown,
-        }
+        let Some(slot) = partitions.slot(index) else { return Lookup::Unknown };
+        let is_withheld = slot.is_withheld.load(Ordering::Acquire);
+        Lookup::Closed(ClosedPartition {
+            registry: Arc::clone(self),
+            topic: partitions,
+            leader_epoch: state.leader_epoch,
+            rejection: if is_withheld { Some(Rejection::NotLeader) } else { rejection },
+            slot,
+        })
     }
 
     /// Returns true if the partition has a directory, or may have one in an unavailable log
@@ -343,11 +339,9 @@ impl PartitionRegistry {
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.
     pub fn found_in(&self, directory: &Arc<LogDir>) -> BTreeSet<TopicPartition> {
-        let found = self.placement.stored_partitions().into_iter();
-        found
-            .filter(|(_, location)| Arc::ptr_eq(location, directory))
-            .map(|(name, _)| name)
-            .collect()
+        let stored = self.placement.stored_partitions().into_iter();
+        let found = stored.filter(|(_, location)| Arc::ptr_eq(location, directory));
+        found.map(|(name, _)| name).collect()
     }
 
     /// Returns the partitions that are stored in `directory` and are not open.
@@ -399,8 +393,7 @@ impl PartitionRegistry {
                 None => self.remove(&partitions),
             }
         }
-        let mut deleted: Vec<_> =
-            self.placement.stored_partitions().into_iter().map(|stored| stored.0).collect();
+        let mut deleted = self.placement.stored_names();
         let image = self.metadata.image();
         deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
         // The ids of these topics are no longer known. No topic has the zero id.

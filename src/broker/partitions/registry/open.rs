@@ -75,11 +75,12 @@ impl ClosedPartition {
     /// first. Blocks.
     pub fn ensure_open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
-        if let Some(rejection) = self.rejection {
-            return Err(match rejection {
-                Rejection::NotLeader => OpenPartitionError::NotLeader(self.name()),
-                Rejection::FailedBefore => OpenPartitionError::FailedBefore(self.name()),
-            });
+        match self.rejection {
+            Some(Rejection::NotLeader) => return Err(OpenPartitionError::NotLeader(self.name())),
+            Some(Rejection::FailedBefore) => {
+                return Err(OpenPartitionError::FailedBefore(self.name()));
+            }
+            None => {}
         }
         let mut state = self.slot.lock();
         if state.removed {
@@ -103,7 +104,7 @@ impl ClosedPartition {
         }
         let partition = result.inspect_err(|error| self.open_failed(&mut state, error))?;
         self.publish(&partition);
-        if state.replace_failure_logged(false) {
+        if std::mem::take(&mut state.failure_logged) {
             info!(partition = %self.name(), "opened the log; the partition is online again");
             self.registry.health.clear_offline(self.name());
             self.slot.purgatory().wake_all();
@@ -162,14 +163,15 @@ impl ClosedPartition {
             _ => return,
         }
         let exhaustion = error.io_source().filter(|source| is_resource_exhausted(source));
-        if let (true, Some(source), Some(log_dir)) =
-            (state.is_being_created, exhaustion, &state.directory)
+        if state.is_being_created
+            && let Some(source) = exhaustion
+            && let Some(log_dir) = &state.directory
         {
             // The partition has no records to serve, so treat this as a rejected append that the
             // producer retries.
             return log_dir.append_rejected(&self.name(), source);
         }
-        if state.replace_failure_logged(true) {
+        if std::mem::replace(&mut state.failure_logged, true) {
             self.registry.health.set_offline(self.name(), error);
         } else {
             self.report_offline(error);
@@ -187,7 +189,7 @@ impl ClosedPartition {
     /// Returns the high watermark that the previous clean shutdown checkpointed, or `None` if it is
     /// unknown until the log is recovered. Opens nothing.
     pub fn checkpointed_high_watermark(&self) -> Option<Offset> {
-        let Some(log_dir) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
+        let Some(log_dir) = self.log_dir() else {
             // The partition has never been written to, unless another broker has it.
             return (self.is_directory_available() && !self.has_moved()).then_some(Offset::ZERO);
         };
@@ -355,7 +357,7 @@ impl ClosedPartition {
     }
 
     pub(super) fn path_in(&self, log_dir: &LogDir) -> PathBuf {
-        log_dir.path().join(self.name().to_string())
+        log_dir.path_of(&self.name())
     }
 
     pub(super) fn open_args(&self, directory: &LogDir, params: &OpenParams) -> OpenLog {

@@ -74,7 +74,7 @@ impl Lookup {
     }
 
     /// Returns the partition, opening it if necessary. Blocks.
-    fn get_or_open(&self) -> Option<Arc<Partition>> {
+    pub(super) fn get_or_open(&self) -> Option<Arc<Partition>> {
         match self {
             Self::Open(partition) => Some(Arc::clone(partition)),
             Self::Closed(closed) => closed.ensure_open().ok(),

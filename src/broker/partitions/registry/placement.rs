@@ -64,13 +64,15 @@ impl Placement {
     }
 
     /// Chooses the directory for a new log: the assigned one, or else the one with the fewest
-    /// partitions.
+    /// partitions (Kafka's `LogManager.nextLogDirs`).
     pub(crate) fn place_new_log(
         &self,
         assigned: Option<DirectoryId>,
     ) -> Result<Arc<LogDir>, OpenPartitionError> {
         let Some(id) = assigned else {
-            return self.least_loaded().ok_or(OpenPartitionError::Offline);
+            let least_loaded = self.loads().min_by_key(|(_, held)| *held);
+            let (directory, _) = least_loaded.ok_or(OpenPartitionError::Offline)?;
+            return Ok(Arc::clone(directory));
         };
         let directory = self.directories.iter().find(|directory| directory.id() == id);
         let directory = directory.ok_or(OpenPartitionError::NoSuchDirectory(id))?;
@@ -78,12 +80,6 @@ impl Placement {
             return Err(OpenPartitionError::Offline);
         }
         Ok(Arc::clone(directory))
-    }
-
-    /// Returns the online directory with the fewest partitions (Kafka's `LogManager.nextLogDirs`).
-    fn least_loaded(&self) -> Option<Arc<LogDir>> {
-        let (directory, _) = self.loads().min_by_key(|(_, held)| *held)?;
-        Some(Arc::clone(directory))
     }
 
     /// Returns the online directories, each with the number of its partitions.
@@ -103,6 +99,10 @@ impl Placement {
     /// same name starts empty.
     pub fn forget(&self, partition: &TopicPartition) {
         self.found.remove(partition);
+    }
+
+    pub(super) fn stored_names(&self) -> Vec<TopicPartition> {
+        self.found.iter().map(|entry| entry.key().clone()).collect()
     }
 
     /// Returns every partition that has a directory, with its log directory.

@@ -36,7 +36,7 @@ impl PartitionRegistry {
         let mut all = Vec::new();
         for (name, directory) in self.placement.stored_partitions() {
             let Some(topic) = image.topic(name.topic.as_str()) else { continue };
-            let path = directory.path().join(name.to_string());
+            let path = directory.path_of(&name);
             let is_missing = matches!(self.find_missing(&directory, &name, topic.id), Ok(Some(_)));
             if is_missing || !is_log_of(directory.env().files.as_ref(), &path, topic.id) {
                 continue;

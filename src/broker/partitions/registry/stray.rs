@@ -1,11 +1,5 @@
 //! Moves partition directories out of the way: those of deleted topics are renamed to `-delete` and
 //! removed, and those that the metadata does not know are renamed to `-stray` and kept.
-//!
-//! Keeps the cleaner out of a later directory with the name of one that was moved aside.
-//!
-//! The cleaner may be waiting for the object store. Neither the deletion of a topic nor the release
-//! of a partition waits for that, since the metadata and failovers would wait too. Only the next
-//! log of the same name does.
 
 use std::collections::HashSet;
 use std::io;
@@ -116,7 +110,12 @@ pub fn rename_to_stray(env: &Env, directory: &Path, name: &TopicPartition) -> bo
     }
 }
 
-/// The retired logs that were being cleaned: at most one for each background thread.
+/// The retired logs that were being cleaned: at most one for each background thread. They keep the
+/// cleaner out of a later directory with the same name.
+///
+/// The cleaner may be waiting for the object store. Neither the deletion of a topic nor the release
+/// of a partition waits for that, since the metadata and failovers would wait too. Only the next
+/// log of the same name does.
 #[derive(Debug, Default)]
 pub(super) struct VacatedNames(Mutex<Vec<Weak<Partition>>>);
 

@@ -1,14 +1,12 @@
 //! The open transactions that a partition has inherited, from its log or from a deleted topic.
 //!
-//! The transactions that were open in a log when it was opened, until they are reconciled with
-//! their coordinator.
+//! Those that were open in a log when it was opened wait to be reconciled with their coordinator.
 //!
-//! Transactions that were open in a partition when its topic was deleted.
-//!
-//! The coordinator knows partitions only by name, so it would send their markers to a later topic
-//! of that name. Such a marker is skipped unless the producer has also written to the new topic.
-//! The set is kept only in memory, so after a restart the marker is written, as Kafka always does.
-//! It then ends no transaction and merely occupies an offset. In a cluster the set stays empty.
+//! The coordinator knows partitions only by name, so it would send the markers for a deleted topic
+//! to a later one of that name. Such a marker is skipped unless the producer has also written to
+//! the new topic. The set is kept only in memory, so after a restart the marker is written, as
+//! Kafka always does. It then ends no transaction and merely occupies an offset. In a cluster the
+//! set stays empty.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -26,7 +24,7 @@ use highwater_types::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::{Lookup, PartitionRegistry};
+use super::PartitionRegistry;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::partition::Partition;
 
@@ -153,11 +151,7 @@ impl PartitionRegistry {
         shard: PartitionIndex,
         queries: &[OutcomeQuery],
     ) -> Option<Vec<RecordedOutcome>> {
-        let partition = match self.find_by_name(TRANSACTION_STATE, shard) {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.ensure_open().ok()?,
-            Lookup::Unknown => return None,
-        };
+        let partition = self.find_by_name(TRANSACTION_STATE, shard).get_or_open()?;
         let found = search_log(&partition.offsets().view, queries);
         partition.count_read_descriptors();
         found.ok()

@@ -1,8 +1,6 @@
 //! Checkpoints the journal: syncs the segments of journaled batches, so that the journal's space
 //! can be reused. It runs beside the sync threads, whose commits continue meanwhile.
 //!
-//! Decides how many logs a checkpoint syncs at once.
-//!
 //! A commit waits for whatever the disk has queued before it. So while producers are active, a
 //! checkpoint syncs one log at a time, and takes larger steps only as far as it must to end in
 //! time.

@@ -316,7 +316,7 @@ impl Moves {
         appender.log.relocate(&future, || Ok(())).map_err(MoveError::RenameSource)?;
         let deleted_path = from.path().join(deleted_name(&job.name, self.env.random.uuid()));
         let deleted_path: Arc<Path> = deleted_path.into();
-        let source: Arc<Path> = from.path().join(job.name.to_string()).into();
+        let source: Arc<Path> = from.path_of(&job.name).into();
         let mut deferred = Vec::new();
         let renamed =
             appender.log.retire_directory(&deleted_path, || files.rename(&source, &deleted_path));
@@ -332,7 +332,7 @@ impl Moves {
             ));
             return Err(MoveError::RenameSource(error));
         }
-        let final_path: Arc<Path> = to.path().join(job.name.to_string()).into();
+        let final_path: Arc<Path> = to.path_of(&job.name).into();
         let renamed = appender.log.relocate(&final_path, || files.rename(&future, &final_path));
         if renamed.as_ref().is_err_and(is_resource_exhausted)
             && self.roll_back(job, &from, appender, Some(&deleted_path))
@@ -364,7 +364,7 @@ impl Moves {
         deleted_path: Option<&Path>,
     ) -> bool {
         let files = self.env.files.as_ref();
-        let source: Arc<Path> = from.path().join(job.name.to_string()).into();
+        let source: Arc<Path> = from.path_of(&job.name).into();
         let rename_back =
             || deleted_path.map_or(Ok(()), |deleted_path| files.rename(deleted_path, &source));
         appender.log.retire_directory(&source, rename_back).and_then(|()| from.sync_dir()).is_ok()
