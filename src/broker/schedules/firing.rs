@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_broker_partitions::delivery_context::DeliveryContext;
 use highwater_broker_partitions::partition::{FiringToken, Partition, SyncWaiter, TopicPolicy};
 use highwater_broker_partitions::record_spans::RecordSpans;
@@ -107,19 +108,19 @@ pub(super) struct Appends {
 }
 
 impl Appends {
-    pub(super) fn to(partition: Arc<Partition>) -> Self {
-        Self { partition, offsets: Vec::new(), failure: None }
-    }
-
     /// The first failure ends the appends. Blocks.
     pub(super) fn append(
-        &mut self,
-        mut batches: impl Iterator<Item = io::Result<Vec<u8>>>,
+        partition: Arc<Partition>,
+        batches: Vec<Bytes>,
         clock: &dyn Clock,
-    ) {
-        self.partition.wait_for_descriptors();
-        let appended = batches.try_for_each(|batch| self.append_batch(batch?, clock.wall()));
-        self.failure = appended.err().map(|error| error.to_string());
+    ) -> Self {
+        partition.wait_for_descriptors();
+        let mut appends = Self { partition, offsets: Vec::new(), failure: None };
+        let mut batches = batches.into_iter();
+        let appended =
+            batches.try_for_each(|batch| appends.append_batch(batch.into(), clock.wall()));
+        appends.failure = appended.err().map(|error| error.to_string());
+        appends
     }
 
     /// Keeps `waiter` pending until the records are durable, whatever the durability of the topic.

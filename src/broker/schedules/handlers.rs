@@ -17,8 +17,8 @@ use highwater_types::BrokerId;
 use super::firing::Appends;
 use super::in_doubt::search;
 use super::messages::{
-    AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, FoundRecord,
-    LeasedHold, ReleaseHolds, SearchFiring, SearchedFiring,
+    AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, LeasedHold,
+    ReleaseHolds, SearchFiring, SearchedFiring,
 };
 use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
@@ -82,12 +82,13 @@ fn append_firings(
         let waiter = SyncWaiter::new();
         appended.iter().flatten().for_each(|appends| appends.request_sync(&waiter));
         let _ = schedules.router.clock().timeout(SYNC_TIMEOUT, waiter.completed()).await;
-        let result =
-            |appends: Result<Appends, String>| match appends.and_then(|appends| appends.result()) {
+        let results = appended.into_iter().map(|appends| {
+            match appends.and_then(|appends| appends.result()) {
                 Ok(offsets) => AppendedFiring { error: None, offsets },
                 Err(error) => AppendedFiring { error: Some(error), offsets: Vec::new() },
-            };
-        appended.into_iter().map(result).collect()
+            }
+        });
+        results.collect()
     })
 }
 
@@ -105,12 +106,7 @@ fn append(
     let Some(_admitted) = partition.admit_firing(source, holder, &firing.token) else {
         return Err(format!("the firing was fenced by {}", partition.name()));
     };
-    let mut appends = Appends::to(Arc::clone(&partition));
-    appends.append(
-        firing.batches.into_iter().map(|batch| Ok(batch.into())),
-        schedules.env.clock.as_ref(),
-    );
-    Ok(appends)
+    Ok(Appends::append(Arc::clone(&partition), firing.batches, schedules.env.clock.as_ref()))
 }
 
 fn search_firing(
@@ -160,11 +156,10 @@ fn fence_and_search(
     if partition.is_released() {
         return Err(format!("{} is moving to another broker", partition.name()));
     }
-    let record = |(source_offset, target_offset)| FoundRecord { source_offset, target_offset };
     let searched = SearchedFiring {
         error: None,
         token,
-        found: found.into_iter().map(record).collect(),
+        found,
         next_offset,
         log_start_offset: view.log_start,
         log_end_offset: view.log_end,

@@ -12,8 +12,9 @@ use highwater_log::schedule::firing_log::{Intent, Target, may_be_fired};
 use highwater_log::schedule::headers::Provenance;
 use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
 use highwater_observe::{info, warn};
-use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, TopicPartition};
+
+use crate::messages::FoundRecord;
 
 /// Logs the result of a search. `log_start` is that of the target.
 pub(super) fn report_search(
@@ -39,7 +40,7 @@ pub(super) fn search(
     records: &[Offset],
     from: Offset,
     mut bytes_max: usize,
-) -> io::Result<(Vec<(Offset, Offset)>, Offset)> {
+) -> io::Result<(Vec<FoundRecord>, Offset)> {
     let mut missing: HashSet<Offset> = records.iter().copied().collect();
     let mut fired = Vec::new();
     let mut next = from.max(view.log_start);
@@ -53,17 +54,16 @@ pub(super) fn search(
                 continue;
             }
             for_each_record(&batch, |header, record| {
-                let origin = origin_of(record, source).filter(|offset| missing.remove(offset));
-                fired.extend(origin.map(|origin| (origin, record.offset(header))));
+                if let Some(origin) = Provenance::of(record)
+                    && (origin.topic, origin.partition) == source
+                    && missing.remove(&origin.offset)
+                {
+                    let target_offset = record.offset(header);
+                    fired.push(FoundRecord { source_offset: origin.offset, target_offset });
+                }
                 Ok(())
             })?;
         }
     }
     Ok((fired, next))
-}
-
-/// The offset in `source` from which a record was fired.
-fn origin_of(record: &Record<'_>, source: (&str, PartitionIndex)) -> Option<Offset> {
-    let origin = Provenance::of(record)?;
-    ((origin.topic, origin.partition) == source).then_some(origin.offset)
 }

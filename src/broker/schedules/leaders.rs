@@ -58,12 +58,10 @@ impl TargetLeaders {
         let items = targets.into_iter().map(|target| (target, target)).collect();
         let request = |targets| BeginFirings { source: self.source, targets };
         let call = self.router.call_leaders(&self.metadata.image(), items, request);
-        let results = call.await.into_iter();
-        results
-            .map(|result| {
-                flatten(result.map(|begun| (begun.error, (begun.token, begun.log_end_offset))))
-            })
-            .collect()
+        let results = call.await.into_iter().map(|result| {
+            flatten(result.map(|begun| (begun.error, (begun.token, begun.log_end_offset))))
+        });
+        results.collect()
     }
 
     /// Returns the offsets of each firing's records, once they are durable. After an error, any of
@@ -75,10 +73,8 @@ impl TargetLeaders {
         let items = firings.into_iter().map(|firing| (firing.target, firing)).collect();
         let request = |firings| AppendFirings { source: self.source, firings };
         let call = self.router.call_leaders(&self.metadata.image(), items, request);
-        call.await
-            .into_iter()
-            .map(|result| flatten(result.map(|appended| (appended.error, appended.offsets))))
-            .collect()
+        let results = call.await.into_iter();
+        results.map(|result| flatten(result.map(|firing| (firing.error, firing.offsets)))).collect()
     }
 
     /// Ignores errors, because a hold that is not released ends after its lease.

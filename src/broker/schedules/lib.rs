@@ -122,6 +122,7 @@ enum UnusableLog {
 }
 
 /// Repeats every five minutes that deletions wait for one schedule partition.
+#[derive(Default)]
 struct SuspensionWarning(LogInterval<300>);
 
 impl Schedules {
@@ -214,10 +215,9 @@ impl Schedules {
         off_thread(move || {
             let _working = this.working.read();
             if this.shutdown.is_requested() {
-                Err(io::ErrorKind::Interrupted.into())
-            } else {
-                work()
+                return Err(io::ErrorKind::Interrupted.into());
             }
+            work()
         })
         .await
     }
@@ -265,10 +265,6 @@ fn task_key(partition: &Partition) -> usize {
 }
 
 impl SuspensionWarning {
-    fn new() -> Self {
-        Self(LogInterval::new())
-    }
-
     fn log_if_due(&self, clock: &dyn Clock, cause: &dyn Display) {
         if self.0.is_due(clock.monotonic().as_secs()) {
             warn!(

@@ -51,7 +51,7 @@ impl Schedules {
         if !self.unopened.lock().insert(source) {
             return;
         }
-        let warning = SuspensionWarning::new();
+        let warning = SuspensionWarning::default();
         let retry = async {
             loop {
                 warning.log_if_due(self.env.clock.as_ref(), &cause);

@@ -45,11 +45,6 @@ pub(super) fn describe_schedules(
     _: BrokerId,
     request: DescribeSchedules,
 ) -> Step<Vec<Option<PendingSchedules>>> {
-    Step::Now(
-        request
-            .partitions
-            .iter()
-            .map(|partition| PendingSchedules::of(schedules, *partition))
-            .collect(),
-    )
+    let partitions = request.partitions.into_iter();
+    Step::Now(partitions.map(|partition| PendingSchedules::of(schedules, partition)).collect())
 }

@@ -107,7 +107,7 @@ impl Scheduler {
         let is_current = self.is_current();
         let mut term = match self.term.take() {
             Some(term) if is_current => term,
-            Some(term) if term.is_checkpointing() && self.written.is_none() => {
+            Some(term) if term.is_checkpointing && self.written.is_none() => {
                 self.term = Some(term);
                 return Ok(Next::AwaitCheckpoint);
             }
@@ -150,9 +150,8 @@ impl Scheduler {
         round: &mut Round,
     ) -> io::Result<(Vec<FiringBatches>, Vec<LeasedHold>)> {
         self.check_leader_epoch()?;
-        let firings: io::Result<Vec<_>> =
-            round.firings.iter_mut().map(Firing::take_request).collect();
-        let firings = firings?;
+        let requests = round.firings.iter_mut().map(Firing::take_request);
+        let firings = requests.collect::<io::Result<Vec<_>>>()?;
         firings.iter().for_each(|firing| _ = self.leased.remove(&firing.target));
         let settled = self.term.as_ref().map(|term| take_settled(&mut self.leased, term));
         self.leased.extend(firings.iter().map(|firing| (firing.target, firing.token.clone())));
@@ -244,13 +243,9 @@ impl Scheduler {
         self.schedules.health.forget(self.subject());
         let is_deleted =
             self.schedules.metadata.image().topic_by_id(self.partition.topic().id).is_none();
-        let mut unneeded = Vec::new();
-        if is_deleted {
-            unneeded
-                .extend(self.leased.drain().map(|(target, token)| LeasedHold { target, token }));
-        }
+        let leased = if is_deleted { std::mem::take(&mut self.leased) } else { HashMap::new() };
         *self = Self::new(Arc::clone(&self.schedules), Arc::clone(&self.partition));
-        unneeded
+        leased.into_iter().map(|(target, token)| LeasedHold { target, token }).collect()
     }
 
     fn begin_term(&mut self) -> io::Result<Term> {

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use highwater_broker_partitions::partition::{DelayedFetch, Partition};
 use highwater_env::{self as env, is_disk_full};
 use highwater_log::Isolation;
@@ -16,7 +17,7 @@ use highwater_log::schedule::{CheckpointWork, WrittenRuns};
 use highwater_observe::error;
 use highwater_types::Offset;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 use super::leaders::TargetLeaders;
 use super::messages::partition_of;
@@ -52,7 +53,7 @@ pub(super) async fn run(
         scheduler,
         checkpoint: None,
         awaiting_idle: Vec::new(),
-        warning: SuspensionWarning::new(),
+        warning: SuspensionWarning::default(),
     };
     loop {
         while task.schedules.is_responsible_for(&task.partition) {
@@ -132,13 +133,12 @@ impl Task {
                 () = appended.satisfied() => {}
                 () = self.mailbox.changed.notified() => {}
                 () = self.schedules.shutdown.requested() => {}
-                Some(()) = maybe(until.map(|until| clock.sleep_until(until))) => {}
-                Some(result) = maybe(self.checkpoint.as_mut()) => written = Some(result),
+                Some(()) = OptionFuture::from(until.map(|until| clock.sleep_until(until))) => {}
+                Some(result) = OptionFuture::from(self.checkpoint.as_mut()) => written = Some(result),
             }
         }
         self.partition.purgatory().deregister(&appended);
-        written
-            .map_or(Ok(()), |result| self.install(result.unwrap_or_else(|error| Err(error.into()))))
+        written.map_or(Ok(()), |result| self.install(result))
     }
 
     async fn recover(&mut self, error: &io::Error) {
@@ -186,12 +186,12 @@ impl Task {
     async fn finish_checkpoint(&mut self) -> io::Result<()> {
         let Some(running) = &mut self.checkpoint else { return Ok(()) };
         let result = running.await;
-        self.install(result.unwrap_or_else(|failed| Err(failed.into())))
+        self.install(result)
     }
 
-    fn install(&mut self, result: io::Result<WrittenRuns>) -> io::Result<()> {
+    fn install(&mut self, result: Result<io::Result<WrittenRuns>, JoinError>) -> io::Result<()> {
         self.checkpoint = None;
-        self.scheduler.lock().written = Some(result?);
+        self.scheduler.lock().written = Some(result??);
         Ok(())
     }
 
@@ -223,9 +223,4 @@ impl Drop for Task {
 /// Syncs everything that has been appended, whatever the durability of the topic.
 async fn sync(partition: &Arc<Partition>) -> io::Result<()> {
     sync_to(partition, partition.offsets().view.log_end).await
-}
-
-/// Yields `None` at once if there is no future, which disables a branch of `select!`.
-async fn maybe<F: Future>(future: Option<F>) -> Option<F::Output> {
-    Some(future?.await)
 }

@@ -44,7 +44,7 @@ pub(super) struct Term {
     /// The log directory of the last checkpoint.
     directory: DirectoryId,
     checkpoint_due: Option<Duration>,
-    is_checkpointing: bool,
+    pub(super) is_checkpointing: bool,
 }
 
 /// A moment, and an offset above every append that was acknowledged by then.
@@ -127,10 +127,6 @@ impl Term {
 
     pub(super) fn is_in_doubt(&self, target: PartitionRef) -> bool {
         self.index.intents().iter().any(|intent| partition_of(&intent.target) == target)
-    }
-
-    pub(super) fn is_checkpointing(&self) -> bool {
-        self.is_checkpointing
     }
 
     /// True if the index must not grow until its checkpoint is written.
