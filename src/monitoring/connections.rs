@@ -98,15 +98,9 @@ impl Connections {
         let id = table.ticks;
         let close = Shutdown::default();
         if table.by_id.len() < self.connections_max {
-            table.by_id.insert(
-                id,
-                Entry {
-                    activity: Activity::Idle,
-                    since_tick: id,
-                    requests: 0,
-                    close: close.clone(),
-                },
-            );
+            let close = close.clone();
+            let entry = Entry { activity: Activity::Idle, since_tick: id, requests: 0, close };
+            table.by_id.insert(id, entry);
         } else {
             close.request();
         }
@@ -193,12 +187,8 @@ impl Peer {
     pub async fn idle_for(&self, period: Duration) {
         let Connections { table, clock, .. } = &*self.connections;
         let idle_since = || {
-            table
-                .lock()
-                .by_id
-                .get(&self.id)
-                .filter(|connection| connection.is_idle())
-                .map(|connection| connection.since_tick)
+            let table = table.lock();
+            table.by_id.get(&self.id).and_then(|entry| entry.is_idle().then_some(entry.since_tick))
         };
         loop {
             let before = idle_since();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_broker::session::{BrokerStats, MemoryStats, Session};
 use highwater_broker::{GroupScrape, OpenTransactions};
 use highwater_env::{ByteBudget, Clock, Pool};
-use highwater_observe::{MetricKind, MetricSink, TextEncoder};
+use highwater_observe::{MetricKind, MetricSink};
 use highwater_types::Timestamp;
 
 use super::clock::ClockSteps;
@@ -48,17 +48,6 @@ impl CoordinatorStats {
     }
 }
 
-/// Renders all metrics in the Prometheus text format. Blocks on the file system.
-pub(crate) fn text(
-    session: &Session,
-    state: &ScrapeState,
-    coordinator_stats: &CoordinatorStats,
-) -> String {
-    let mut text = String::with_capacity(16 * 1024);
-    write(&mut TextEncoder::new(&mut text), session, state, coordinator_stats);
-    text
-}
-
 /// Writes all metrics. Blocks on the file system.
 pub(crate) fn write(
     out: &mut dyn MetricSink,
@@ -71,7 +60,8 @@ pub(crate) fn write(
     // These expire idle state, so they precede the figures for memory.
     let quota_stats = session.quota_stats();
     let telemetry_stats = session.telemetry_stats();
-    build_info(out);
+    out.family("highwater_build_info", MetricKind::Gauge, "The version of the broker.");
+    out.sample(&[("version", &env!("CARGO_PKG_VERSION"))], 1_u64);
     session.metrics().write_to(out);
     session.delivery_metrics().write_to(out);
     memory(out, session.memory_stats());
@@ -100,20 +90,16 @@ pub(crate) fn write(
         share_groups::expose(out, scrape);
     }
     share_delivery::expose(out, session);
-    dead_letters::expose(out, session);
+    dead_letters::expose_dead_letters(out, session);
     transactions::expose(out, coordinator_stats.transactions.as_ref(), now);
-    transactions::expose_evictions(out, stats.transactional_ids_evicted);
+    let help = "Idle transactional ids expired early because coordinator memory was nearly full.";
+    out.counter("highwater_transactional_ids_evicted_total", help, stats.transactional_ids_evicted);
     state.clock_steps.expose(out, &**session.clock());
     quotas::expose(out, quota_stats);
     sasl::expose(out, session.sasl_listeners());
     tls::expose(out, session.tls_listeners(), now);
     process::expose(out, state.started_at);
     client_metrics::expose(out, telemetry_stats);
-}
-
-fn build_info(out: &mut dyn MetricSink) {
-    out.family("highwater_build_info", MetricKind::Gauge, "The version of the broker.");
-    out.sample(&[("version", &env!("CARGO_PKG_VERSION"))], 1_u64);
 }
 
 fn held_offsets(out: &mut dyn MetricSink, session: &Session) {

@@ -66,29 +66,21 @@ fn counts(out: &mut dyn MetricSink, scrape: &GroupScrape) {
     for protocol in ["classic", "consumer", "share", "streams"] {
         out.sample(&[("protocol", &protocol)], count(protocol, None));
     }
-    let name = "kafka_server_group_coordinator_metrics_classic_group_count";
-    out.family(name, MetricKind::Gauge, "Classic groups, by state.");
-    for (state, _) in CLASSIC_STATES {
-        out.sample(&[("state", &state)], count("classic", Some(state)));
-    }
-    let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
-    out.family(name, MetricKind::Gauge, "Groups that use the consumer protocol, by state.");
-    for state in CONSUMER_STATES {
-        out.sample(&[("state", &state)], count("consumer", Some(state)));
-    }
-    let name = "kafka_server_group_coordinator_metrics_share_group_count";
-    out.family(name, MetricKind::Gauge, "Share groups, by state.");
-    for state in SHARE_STATES {
-        out.sample(&[("state", &state)], count("share", Some(state)));
-    }
-    let name = "kafka_server_group_coordinator_metrics_streams_group_count";
-    out.family(name, MetricKind::Gauge, "Streams groups, by state.");
-    for state in STREAMS_STATES {
-        out.sample(&[("state", &state)], count("streams", Some(state)));
+    let classic_states = CLASSIC_STATES.map(|(state, _)| state);
+    for (protocol, states, help) in [
+        ("classic", &classic_states[..], "Classic groups, by state."),
+        ("consumer", &CONSUMER_STATES[..], "Groups that use the consumer protocol, by state."),
+        ("share", &SHARE_STATES[..], "Share groups, by state."),
+        ("streams", &STREAMS_STATES[..], "Streams groups, by state."),
+    ] {
+        let name = format!("kafka_server_group_coordinator_metrics_{protocol}_group_count");
+        out.family(&name, MetricKind::Gauge, help);
+        for state in states {
+            out.sample(&[("state", state)], count(protocol, Some(state)));
+        }
     }
     let name = "kafka_server_group_coordinator_metrics_streams_group_rebalance_count";
-    out.family(name, MetricKind::Counter, "Group epoch bumps of streams groups.");
-    out.sample(&[], scrape.streams_rebalances);
+    out.counter(name, "Group epoch bumps of streams groups.", scrape.streams_rebalances);
     for name in [
         "kafka_server_group_coordinator_metrics_offset_count",
         "kafka_coordinator_group_groupmetadatamanager_numoffsets",
@@ -122,37 +114,31 @@ fn members_and_states(out: &mut dyn MetricSink, groups: &[GroupLag]) {
     }
 }
 
-/// A gauge per committed offset. `None` omits the series.
-type OffsetGauge =
-    (&'static str, &'static str, fn(&PartitionLag, Timestamp) -> Option<SampleValue>);
-
 fn partitions(out: &mut dyn MetricSink, groups: &[GroupLag], now: Timestamp) {
-    let gauges: [OffsetGauge; 3] = [
-        (
-            "kafka_consumergroup_current_offset",
-            "Offset that the group has committed.",
-            |entry, _| Some(entry.committed.get().into()),
-        ),
-        ("kafka_consumergroup_lag", "Records that the group has not consumed.", |entry, _| {
-            entry.lag.map(SampleValue::from)
-        }),
-        (
-            "highwater_consumergroup_lag_seconds",
-            "Age of the first record that the group has not consumed, or 0 without lag.",
-            |entry, now| age_seconds(entry, now).map(SampleValue::from),
-        ),
-    ];
-    for (name, help, value) in gauges {
-        out.family(name, MetricKind::Gauge, help);
-        for group in groups {
-            for entry in &group.partitions {
-                let Some(value) = value(entry, now) else { continue };
-                let TopicPartition { topic, partition } = &entry.partition;
-                out.sample(
-                    &[group_label(group), ("topic", topic), ("partition", partition)],
-                    value,
-                );
-            }
+    let name = "kafka_consumergroup_current_offset";
+    let help = "Offset that the group has committed.";
+    per_partition(out, name, help, groups, |entry| Some(entry.committed.get()));
+    let help = "Records that the group has not consumed.";
+    per_partition(out, "kafka_consumergroup_lag", help, groups, |entry| entry.lag);
+    let name = "highwater_consumergroup_lag_seconds";
+    let help = "Age of the first record that the group has not consumed, or 0 without lag.";
+    per_partition(out, name, help, groups, |entry| age_seconds(entry, now));
+}
+
+/// A gauge per committed offset. `None` omits the series.
+fn per_partition<V: Into<SampleValue>>(
+    out: &mut dyn MetricSink,
+    name: &str,
+    help: &str,
+    groups: &[GroupLag],
+    value: impl Fn(&PartitionLag) -> Option<V>,
+) {
+    out.family(name, MetricKind::Gauge, help);
+    for group in groups {
+        for entry in &group.partitions {
+            let Some(value) = value(entry) else { continue };
+            let TopicPartition { topic, partition } = &entry.partition;
+            out.sample(&[group_label(group), ("topic", topic), ("partition", partition)], value);
         }
     }
 }

@@ -13,6 +13,7 @@ use highwater_broker::off_thread;
 use highwater_broker::session::{Caller, ListenerId, Session, SessionFactory};
 use highwater_config::BrokerSettings;
 use highwater_env::{Clock, Pool};
+use highwater_observe::TextEncoder;
 
 use super::connections::Peer;
 use super::exposition::{self, CoordinatorStats, ScrapeState};
@@ -44,15 +45,13 @@ async fn check_host(
 /// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
 /// bridges.
 pub fn probes() -> Router {
-    liveness_probes()
+    Router::new()
+        .route("/healthz", get(healthy))
+        .route("/healthy", get(healthy))
         .route("/readyz", get(ready))
         .route("/ready", get(ready))
         .route("/status/ready", get(ready))
         .route("/v1/status/ready", get(ready))
-}
-
-fn liveness_probes() -> Router {
-    Router::new().route("/healthz", get(healthy)).route("/healthy", get(healthy))
 }
 
 /// The routes of `--http` while a broker joins its cluster: it is alive, and not ready.
@@ -95,7 +94,8 @@ async fn metrics(
     // The text is large with many partitions and groups. The job owns the permit, because it cannot
     // be cancelled.
     let body = off_thread(move || {
-        let text = exposition::text(&session, &state, &coordinator_stats);
+        let mut text = String::with_capacity(16 * 1024);
+        exposition::write(&mut TextEncoder::new(&mut text), &session, &state, &coordinator_stats);
         permit.into_body(text, session.memory_pool(Pool::Responses).empty_permit())
     })
     .await;

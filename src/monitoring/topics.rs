@@ -13,7 +13,7 @@ use highwater_observe::{MetricKind, MetricSink};
 use highwater_types::TopicPartition;
 
 /// The name, help text and value of a per-partition gauge.
-type PartitionGauge<T> = (&'static str, &'static str, fn(&T) -> i64);
+type PartitionGauge = (&'static str, &'static str, fn(&PartitionStats) -> i64);
 
 /// As [`PartitionGauge`], from the stored state and from what clients see of it.
 type StateGauge = (&'static str, &'static str, fn(&PartitionState, &PartitionView<'_>) -> i64);
@@ -96,10 +96,10 @@ fn partitions_of_topics(out: &mut dyn MetricSink, session: &Session, metadata: &
             |state, view| i64::from(view.replicas.first() == Some(&state.leader)),
         ),
         ("kafka_topic_partition_replicas", "Replicas of the partition.", |_, view| {
-            count(view.replicas.len())
+            view.replicas.len() as i64
         }),
         ("kafka_topic_partition_in_sync_replica", "In-sync replicas.", |_, view| {
-            count(view.isr.len())
+            view.isr.len() as i64
         }),
         (
             "kafka_topic_partition_under_replicated_partition",
@@ -120,12 +120,8 @@ fn partitions_of_topics(out: &mut dyn MetricSink, session: &Session, metadata: &
     }
 }
 
-fn count(len: usize) -> i64 {
-    i64::try_from(len).unwrap_or(i64::MAX)
-}
-
 fn offsets(out: &mut dyn MetricSink, partitions: &[PartitionStats]) {
-    let values: [PartitionGauge<PartitionStats>; 4] = [
+    let values: [PartitionGauge; 4] = [
         ("kafka_topic_partition_current_offset", "High watermark.", |partition| {
             partition.high_watermark.get()
         }),

@@ -49,12 +49,6 @@ pub(crate) fn expose(out: &mut dyn MetricSink, open: Option<&OpenTransactions>, 
     );
 }
 
-pub(crate) fn expose_evictions(out: &mut dyn MetricSink, evictions: u64) {
-    let name = "highwater_transactional_ids_evicted_total";
-    let help = "Idle transactional ids expired early because coordinator memory was nearly full.";
-    out.counter(name, help, evictions);
-}
-
 /// A start time in the future counts as age zero.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 285,000 years")]
 fn oldest_seconds(transactions: &[TransactionOverview], now: Timestamp) -> f64 {
