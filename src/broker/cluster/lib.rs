@@ -35,7 +35,7 @@ use highwater_storage::remote::{RemoteStorage, StoreError};
 use self::outgoing::Outgoing;
 pub use self::summary::write_logs;
 use self::wal::StopOnDrop;
-pub use self::wal::Wal;
+pub use self::wal::{Attachment, Wal};
 use self::worker::{Worker, failover};
 
 /// This broker as a member of its cluster. Dropping it ends the incarnation.

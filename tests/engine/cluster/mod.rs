@@ -1,5 +1,6 @@
 //! Brokers of a cluster, with a directory as their object store, a fake etcd and manual clocks.
 
+mod attachment;
 mod balance;
 mod commands;
 mod contracts;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 const DELAYS_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
-pub(crate) struct Attachment(Mutex<State>);
+pub struct Attachment(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -52,7 +52,7 @@ impl Attachment {
         self.0.lock().phase != Phase::Detached
     }
 
-    pub(super) fn attach(&self, session: WalStoreSession) {
+    pub fn attach(&self, session: WalStoreSession) {
         let mut state = self.0.lock();
         if state.phase == Phase::Detached && !state.is_stopping {
             state.phase = Phase::Attaching(session);
@@ -61,7 +61,7 @@ impl Attachment {
     }
 
     /// Sends all further objects to the bucket. Returns false if that was so already.
-    pub(super) fn detach(&self) -> bool {
+    pub fn detach(&self) -> bool {
         let mut state = self.0.lock();
         let (Phase::Attaching(session) | Phase::Attached(session)) = &state.phase else {
             return false;
@@ -77,7 +77,7 @@ impl Attachment {
     }
 
     /// Returns the session if the object `number` is to be sent to the WAL store.
-    pub(super) fn route(&self, number: u64) -> Option<WalStoreSession> {
+    pub fn route(&self, number: u64) -> Option<WalStoreSession> {
         let mut state = self.0.lock();
         let session = match &state.phase {
             Phase::Attached(session) => session.clone(),
@@ -103,7 +103,7 @@ impl Attachment {
     }
 
     /// The id that a summary must name, if a replay continues with the object `next`.
-    pub(crate) fn id_for_summary(&self, next: u64) -> Option<u64> {
+    pub fn id_for_summary(&self, next: u64) -> Option<u64> {
         match self.0.lock().phase {
             Phase::Detached => None,
             Phase::Attaching(ref session) | Phase::Attached(ref session) => Some(session.id),
@@ -112,70 +112,12 @@ impl Attachment {
     }
 
     /// Records the commit of the summary for which [`Self::id_for_summary`] has returned `named`.
-    pub(crate) fn summarized(&self, named: Option<u64>) {
+    pub fn summarized(&self, named: Option<u64>) {
         let mut state = self.0.lock();
         state.phase = match (std::mem::take(&mut state.phase), named) {
             (Phase::Attaching(session), Some(_)) => Phase::Attached(session),
             (Phase::Detaching { .. }, None) => Phase::Detached,
             (phase, _) => phase,
         };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[derive(Clone, Copy, Debug)]
-    enum Step {
-        Attach,
-        Detach,
-        Send,
-        Confirm,
-        BeginSummary,
-        Commit,
-    }
-
-    /// Where its replay continues, and the WAL store that it names.
-    type Summary = (u64, Option<u64>);
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: proptest::test_runner::RngSeed::Fixed(28),
-            ..ProptestConfig::default()
-        })]
-
-        /// A replay takes the committed summary, or one that is stored and not committed.
-        #[test]
-        fn no_replay_misses_an_object_in_the_wal_store(steps in prop::collection::vec(
-            prop::sample::select(&[
-                Step::Attach, Step::Detach, Step::Send, Step::Confirm, Step::BeginSummary, Step::Commit,
-            ][..]),
-            0..200,
-        )) {
-            let attachment = Attachment::default();
-            let mut is_row = Vec::new();
-            let mut confirmed = 0;
-            let mut committed: Summary = (0, None);
-            let mut begun: Option<Summary> = None;
-            for step in steps {
-                match step {
-                    Step::Attach => attachment.attach(WalStoreSession::default()),
-                    Step::Detach => _ = attachment.detach(),
-                    Step::Send => is_row.push(attachment.route(is_row.len() as u64).is_some()),
-                    Step::Confirm => confirmed = (confirmed + 1).min(is_row.len() as u64),
-                    Step::BeginSummary => begun = Some((confirmed, attachment.id_for_summary(confirmed))),
-                    Step::Commit => {
-                        begun.inspect(|(_, named)| attachment.summarized(*named));
-                        committed = begun.take().unwrap_or(committed);
-                    }
-                }
-                for (next, named) in begun.into_iter().chain([committed]) {
-                    prop_assert!(named.is_some() || !is_row[next as usize..].contains(&true));
-                }
-            }
-        }
     }
 }

@@ -33,7 +33,7 @@ use highwater_types::BrokerId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::attachment::Attachment;
+pub use self::attachment::Attachment;
 use self::queue::Position;
 pub(super) use self::queue::WalQueue;
 
