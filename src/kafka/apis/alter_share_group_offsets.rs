@@ -11,7 +11,7 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
-use super::shared::{duplicates, share_groups};
+use super::shared::{duplicates, groups};
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
@@ -37,7 +37,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         match async { pending?.await }.await {
             Ok(outcomes) => response.with_responses(results(body, &session.metadata(), outcomes)),
             Err(error) => {
-                let (code, message) = share_groups::failure(&error);
+                let (code, message) = groups::share_failure(&error);
                 response.with_error_code(code).with_error_message(message)
             }
         }
@@ -53,7 +53,7 @@ fn results(
     let topics = request.topics.into_iter().map(|topic| {
         let partitions =
             topic.partitions.iter().zip(outcomes.by_ref()).map(|(partition, outcome)| {
-                let (code, message) = share_groups::outcome(&outcome);
+                let (code, message) = groups::share_outcome(&outcome);
                 let result =
                     PartitionResult::default().with_partition_index(partition.partition_index);
                 result.with_error_code(code).with_error_message(message)

@@ -10,7 +10,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::shared::mutations::{THROTTLED, over_quota};
+use super::shared::changes::{THROTTLED, over_quota};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::blocking;
 use crate::{ErrorCode, codec};

@@ -16,7 +16,7 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 
-use super::shared::mutations::{THROTTLED, over_quota};
+use super::shared::changes::{THROTTLED, over_quota};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::{blocking, oversized};
 use crate::{Disconnect, ErrorCode, Response, codec};

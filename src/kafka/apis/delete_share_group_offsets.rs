@@ -7,7 +7,7 @@ use highwater_types::TopicId;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-use super::shared::{duplicates, share_groups};
+use super::shared::{duplicates, groups};
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
@@ -22,12 +22,12 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let outcomes = match async { pending?.await }.await {
             Ok(outcomes) => outcomes,
             Err(error) => {
-                let (code, message) = share_groups::failure(&error);
+                let (code, message) = groups::share_failure(&error);
                 return response.with_error_code(code).with_error_message(message);
             }
         };
         let results = body.topics.into_iter().zip(outcomes).map(|(topic, outcome)| {
-            let (code, message) = share_groups::outcome(&outcome);
+            let (code, message) = groups::share_outcome(&outcome);
             TopicResult::default()
                 .with_topic_name(topic.topic_name)
                 .with_topic_id(codec::id_to_wire(outcome.unwrap_or(TopicId::ZERO)))

@@ -9,7 +9,7 @@ use highwater_types::Uuid;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::shared::mutations::{THROTTLED, over_quota};
+use super::shared::changes::{THROTTLED, over_quota};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::blocking;
 use crate::{ErrorCode, codec};

@@ -20,7 +20,7 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
 };
 
-use super::shared::{duplicates, read_errors, share_groups};
+use super::shared::{duplicates, groups, partition_errors};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::describe_list::{self, Entries, EntrySize};
 use crate::responses::oversized;
@@ -68,7 +68,7 @@ impl Entries for Groups {
             let mut entry = GroupOffsets::default().with_group_id(requested.group_id.clone());
             match async { describe(&group?, requested.topics.as_deref()).await }.await {
                 Ok(topics) => entry.topics = topics,
-                Err(error) => entry.error_code = share_groups::code(&error).number(),
+                Err(error) => entry.error_code = groups::share_code(&error).number(),
             }
             entry
         })
@@ -140,7 +140,7 @@ fn partition(index: i32, offset: Result<ShareOffset, FetchError>) -> PartitionOf
             .with_start_offset(start_offset.unwrap_or(Offset::NONE).get())
             .with_leader_epoch(leader_epoch.get())
             .with_lag(lag.unwrap_or(-1)),
-        Err(error) => without_offset(index, read_errors::code(error)),
+        Err(error) => without_offset(index, partition_errors::read_code(error)),
     }
 }
 

@@ -18,7 +18,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartition;
 
 use super::shared::leader_hints::LeaderHints;
-use super::shared::{duplicates, read_errors};
+use super::shared::{duplicates, partition_errors};
 use crate::codec::fetch::{FetchHead, FetchPartition as PartitionData, FetchResponse};
 use crate::codec::{self, LeaderIdAndEpoch};
 use crate::request::{HandlerResult, RequestContext};
@@ -283,7 +283,7 @@ impl Responder {
             {
                 ErrorCode::UnknownTopicId
             }
-            _ => read_errors::code(error),
+            _ => partition_errors::read_code(error),
         }
     }
 }

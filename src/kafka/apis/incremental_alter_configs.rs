@@ -7,17 +7,17 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::shared::config_changes::{self, ChangeResult, RequestedChange};
+use super::shared::changes::{self, ChangeResult, RequestedChange};
 use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::blocking;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: IncrementalAlterConfigsRequest = request.decode()?;
-    let mode = config_changes::mode(body.validate_only);
-    let changes: Vec<RequestedChange> = body.resources.iter().map(requested_change).collect();
+    let mode = changes::mode(body.validate_only);
+    let requested: Vec<RequestedChange> = body.resources.iter().map(requested_change).collect();
     Ok(blocking::change(request, move |session| {
-        let results = config_changes::apply(session, changes, mode);
+        let results = changes::apply(session, requested, mode);
         let responses = results.into_iter().map(response).collect();
         IncrementalAlterConfigsResponse::default().with_responses(responses)
     }))

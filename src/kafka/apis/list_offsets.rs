@@ -15,7 +15,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
-use super::shared::read_errors;
+use super::shared::partition_errors;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, codec};
 
@@ -137,7 +137,7 @@ fn response(
             let result = match errors.next().copied().flatten() {
                 Some(error) => Err(error),
                 None => offsets.next().map_or(Err(ErrorCode::UnknownServerError), |listed| {
-                    listed.map_err(read_errors::code)
+                    listed.map_err(partition_errors::read_code)
                 }),
             };
             partition(requested.partition_index, result, version)

@@ -10,7 +10,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::shared::{duplicates, read_errors};
+use super::shared::{duplicates, partition_errors};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, codec};
 
@@ -54,7 +54,10 @@ fn response(
         let partitions = topic.partitions.iter().map(|requested| {
             let listed = match denied {
                 Some(denied) => Err(denied.into()),
-                None => offsets.next().expect("one result per lookup").map_err(read_errors::code),
+                None => offsets
+                    .next()
+                    .expect("one result per lookup")
+                    .map_err(partition_errors::read_code),
             };
             partition(requested.partition, listed)
         });

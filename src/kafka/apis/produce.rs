@@ -18,8 +18,8 @@ use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex, TopicId, TransactionVersion};
 use smallvec::SmallVec;
 
-use super::shared::append_errors;
 use super::shared::leader_hints::LeaderHints;
+use super::shared::partition_errors;
 use crate::codec::malformed;
 use crate::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
 use crate::request::{HandlerResult, RequestContext};
@@ -396,8 +396,8 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
                 ErrorCode::UnsupportedCompressionType
             }
         },
-        ProduceError::Append(cause) => append_errors::code(cause),
-        ProduceError::Open(cause) => append_errors::open_code(cause),
+        ProduceError::Append(cause) => partition_errors::append_code(cause),
+        ProduceError::Open(cause) => partition_errors::open_code(cause),
         ProduceError::LeadershipLost(_) | ProduceError::NoLeader | ProduceError::NotDurable => {
             ErrorCode::NotLeaderOrFollower
         }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest};
 
 use super::consumer_group_describe::HIDDEN_TOPICS;
-use super::shared::{duplicates, share_groups};
+use super::shared::{duplicates, groups};
 use crate::ErrorCode;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::describe_list::{self, Entries, EntrySize};
@@ -46,7 +46,7 @@ impl Entries for Groups {
         Box::pin(async move {
             let mut group = match async { pending?.await }.await {
                 Ok(group) => unless_hidden(&session, group),
-                Err(error) => failed(share_groups::code(&error)),
+                Err(error) => failed(groups::share_code(&error)),
             };
             if wants_operations && group.error_code == 0 {
                 group.authorized_operations = session.authorized_operations(Resource::group(&id));

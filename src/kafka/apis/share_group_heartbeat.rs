@@ -5,7 +5,7 @@
 use highwater_coordinator::share::requests;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-use super::shared::{groups, share_groups};
+use super::shared::groups;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators;
 
@@ -17,7 +17,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         match async { pending?.await }.await {
             Ok(response) => response,
             Err(error) => ShareGroupHeartbeatResponse::default()
-                .with_error_code(share_groups::code(&error).number()),
+                .with_error_code(groups::share_code(&error).number()),
         }
     }))
 }

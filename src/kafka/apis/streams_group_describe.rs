@@ -9,7 +9,7 @@ use highwater_broker::session::Session;
 use highwater_coordinator::streams::messages::{DescribeRequest, DescribedGroup};
 use highwater_security::acl::Resource;
 
-use super::shared::{duplicates, streams_groups};
+use super::shared::{duplicates, groups};
 use crate::codec::declared::{self, Declared};
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::describe_list::{self, Entries, EntrySize};
@@ -51,7 +51,7 @@ impl Entries for Groups {
         let options = *self;
         Box::pin(async move {
             let mut group = async { pending?.await }.await.unwrap_or_else(|error| {
-                let (code, message) = streams_groups::failure(&error);
+                let (code, message) = groups::streams_failure(&error);
                 DescribedGroup::failed(code, message)
             });
             if options.wants_operations && group.error_code == 0 {

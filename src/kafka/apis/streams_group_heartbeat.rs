@@ -7,7 +7,7 @@
 use highwater_coordinator::streams::messages::{HeartbeatRequest, HeartbeatResponse};
 use highwater_types::wire::Wire;
 
-use super::shared::{groups, streams_groups};
+use super::shared::groups;
 use crate::codec::declared;
 use crate::handler::Outcome;
 use crate::request::{HandlerResult, RequestContext};
@@ -20,7 +20,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { session, version, .. } = request;
     Ok(Outcome::Later(Box::pin(async move {
         let mut response = async { pending?.await }.await.unwrap_or_else(|error| {
-            let (code, message) = streams_groups::failure(&error);
+            let (code, message) = groups::streams_failure(&error);
             HeartbeatResponse::failed(code, message)
         });
         response.error_code = groups::heartbeat_error(&session, epoch, response.error_code);

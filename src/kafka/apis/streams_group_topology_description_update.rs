@@ -6,7 +6,7 @@
 use highwater_coordinator::streams::messages::DescriptionUpdateResponse;
 use highwater_security::acl::Operation;
 
-use super::shared::streams_groups;
+use super::shared::groups;
 use crate::ErrorCode;
 use crate::codec::declared;
 use crate::handler::Outcome;
@@ -20,7 +20,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let (code, error_message) =
         match request.session.authorize_streams_group(Operation::Read, &group) {
             Ok(()) => (ErrorCode::UnsupportedVersion, Some(NO_PLUGIN.to_owned())),
-            Err(error) => streams_groups::failure(&error),
+            Err(error) => groups::streams_failure(&error),
         };
     let response =
         DescriptionUpdateResponse { throttle_time_ms: 0, error_code: code.number(), error_message };

@@ -16,7 +16,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::shared::{append_errors, duplicates, transactions};
+use super::shared::{duplicates, partition_errors, transactions};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, codec};
 
@@ -123,9 +123,9 @@ fn code(result: Option<Result<(), WriteMarkerError>>) -> ErrorCode {
     match error {
         WriteMarkerError::Gone => ErrorCode::UnknownTopicOrPartition,
         WriteMarkerError::NoProducer => ErrorCode::UnknownServerError,
-        WriteMarkerError::Open(error) => append_errors::open_code(error),
+        WriteMarkerError::Open(error) => partition_errors::open_code(error),
         WriteMarkerError::Offline => ErrorCode::KafkaStorageError,
-        WriteMarkerError::Append(refusal) => append_errors::code(refusal),
+        WriteMarkerError::Append(refusal) => partition_errors::append_code(refusal),
         WriteMarkerError::Refused(MarkerError::ProducerEpoch) => ErrorCode::InvalidProducerEpoch,
         WriteMarkerError::Refused(MarkerError::CoordinatorFenced) => {
             ErrorCode::TransactionCoordinatorFenced

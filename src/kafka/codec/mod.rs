@@ -1,7 +1,7 @@
 //! Decodes requests and encodes responses, with the generated codec after the guard and
-//! hand-written codecs on the hot paths.
+//! hand-written codecs on the hot paths. It also converts between the broker's types and those of
+//! the generated messages.
 
-mod convert;
 pub mod declared;
 pub mod fetch;
 pub mod produce;
@@ -13,10 +13,9 @@ use highwater_broker::session::{Node, TopicRef};
 use highwater_log::Isolation;
 use highwater_types::wire::{Malformed, TEXT_BYTES_MAX, Writer};
 use highwater_types::{BrokerId, LeaderEpoch, Uuid};
+use kafka_protocol::messages;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-pub use self::convert::{broker, brokers, optional_text, topic_name};
-pub(super) use self::convert::{brokers_from_wire, truncate_topic_name};
 use super::handler::{Disconnect, Outcome, Response};
 
 /// Decodes a body that the guard has validated. The message's strings and bytes are slices that
@@ -259,4 +258,30 @@ fn unencodable<M>(version: i16, error: &dyn std::fmt::Display) -> Disconnect {
 fn type_name<M>() -> &'static str {
     let name = std::any::type_name::<M>();
     name.rsplit("::").next().unwrap_or(name)
+}
+
+pub fn optional_text(value: Option<&str>) -> Option<StrBytes> {
+    value.map(text)
+}
+
+/// Truncates a topic name to the legal maximum, for error messages that are repeated per partition.
+pub(crate) fn truncate_topic_name(name: &str) -> &str {
+    const TOPIC_NAME_BYTES_MAX: usize = 249;
+    &name[..name.floor_char_boundary(TOPIC_NAME_BYTES_MAX)]
+}
+
+pub fn topic_name(name: &str) -> messages::TopicName {
+    messages::TopicName(text(name))
+}
+
+pub fn broker(id: BrokerId) -> messages::BrokerId {
+    messages::BrokerId(id.get())
+}
+
+pub fn brokers(ids: &[BrokerId]) -> Vec<messages::BrokerId> {
+    ids.iter().copied().map(broker).collect()
+}
+
+pub(crate) fn brokers_from_wire(ids: &[messages::BrokerId]) -> Vec<BrokerId> {
+    ids.iter().map(|id| BrokerId::new(id.0)).collect()
 }

@@ -9,8 +9,8 @@ use dashmap::{DashMap, Entry};
 use highwater_env::Clock;
 use highwater_observe::{debug, error, warn};
 
+use super::close_reason::FailureKind;
 use super::sasl::LoginErrorKind;
-use super::tls_error::FailureKind;
 
 /// The minimum interval between two lines for the same cause and address.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use highwater_security::acl::{Operation, ResourceType};
 use highwater_types::wire::{Malformed, Reader, Writer};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-use crate::apis::shared::read_errors;
+use crate::apis::shared::partition_errors;
 use crate::codec::malformed;
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome, Response};
@@ -96,7 +96,7 @@ fn encode(topics: &[RequestedTopic], listed: &[Listed]) -> Response {
             let mut next = || partition.offsets(*listed.next().expect("one result per lookup"));
             let offsets = match topic.denied {
                 Some(denied) => Err(denied.into()),
-                None => next().map_err(read_errors::code),
+                None => next().map_err(partition_errors::read_code),
             };
             let (code, offsets) = match offsets {
                 Ok(offsets) => (ErrorCode::None, offsets),

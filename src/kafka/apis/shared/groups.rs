@@ -1,15 +1,19 @@
-//! Sending the requests of the group APIs to the group coordinator.
+//! Sends the requests of the group APIs to the group coordinator, and has the error codes of the
+//! share group and streams group APIs.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use highwater_broker::session::{GroupRequestError, Session};
+use highwater_broker::session::{
+    GroupRequestError, Session, ShareGroupRequestError, ShareOffsetError, StreamsRequestError,
+};
 use highwater_coordinator::Request;
 use highwater_coordinator::groups::{Call, Client, GroupCommand};
+use kafka_protocol::protocol::StrBytes;
 
-use crate::ErrorCode;
 use crate::request::RequestContext;
-use crate::responses::coordinators::{PendingResult, code};
+use crate::responses::coordinators::{self, PendingResult};
+use crate::{ErrorCode, codec};
 
 /// Sends `command` to the coordinator of `group`. The command is queued before this returns, so
 /// the requests of a connection take effect in order.
@@ -32,7 +36,7 @@ pub fn try_send<R: Request<GroupCommand>>(
         GroupRequestError::ConsumerProtocolDisabled => ErrorCode::UnsupportedVersion,
         GroupRequestError::Denied(denied) => denied.into(),
     })?;
-    Ok(Box::pin(async move { reply.await.map_err(|error| code(&error)) }))
+    Ok(Box::pin(async move { reply.await.map_err(|error| coordinators::code(&error)) }))
 }
 
 /// Returns the error code for the heartbeat of a member with this epoch. When a test skips time,
@@ -63,6 +67,56 @@ fn host(address: IpAddr) -> Arc<str> {
             let groups = address.segments().map(|group| format!("{group:x}"));
             format!("/{}", groups.join(":")).into()
         }
+    }
+}
+
+pub(crate) fn share_code(error: &ShareGroupRequestError) -> ErrorCode {
+    match error {
+        ShareGroupRequestError::Disabled => ErrorCode::UnsupportedVersion,
+        ShareGroupRequestError::EmptyGroupId => ErrorCode::InvalidGroupId,
+        ShareGroupRequestError::Denied(denied) => (*denied).into(),
+        ShareGroupRequestError::Group(error) => error.code(),
+        ShareGroupRequestError::Coordinator(error) => coordinators::code(error),
+    }
+}
+
+/// The error code and message for a request that fails as a whole.
+pub(crate) fn share_failure(error: &ShareGroupRequestError) -> (i16, Option<StrBytes>) {
+    let code = share_code(error);
+    let message = match error {
+        ShareGroupRequestError::EmptyGroupId | ShareGroupRequestError::Denied(_) => {
+            StrBytes::from_static_str(code.text())
+        }
+        ShareGroupRequestError::Disabled
+        | ShareGroupRequestError::Group(_)
+        | ShareGroupRequestError::Coordinator(_) => codec::error_message(error),
+    };
+    (code.number(), Some(message))
+}
+
+/// The error code and message for one topic or partition.
+pub(crate) fn share_outcome<T>(result: &Result<T, ShareOffsetError>) -> (i16, Option<StrBytes>) {
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    let (code, message) = match *result {
+        Ok(_) => return (0, None),
+        Err(ShareOffsetError::Denied(denied)) => (denied.into(), ErrorCode::from(denied).text()),
+        Err(ShareOffsetError::UnknownPartition) => (unknown, unknown.text()),
+        Err(ShareOffsetError::NoOffsets) => (unknown, "There is no offset information to delete."),
+    };
+    (code.number(), Some(StrBytes::from_static_str(message)))
+}
+
+/// The error code, and a message unless the code says it all.
+pub(crate) fn streams_failure(error: &StreamsRequestError) -> (ErrorCode, Option<String>) {
+    let message = Some(error.to_string());
+    match error {
+        // Kafka's own tests require a null message.
+        StreamsRequestError::Disabled => (ErrorCode::UnsupportedVersion, None),
+        StreamsRequestError::EmptyGroupId => (ErrorCode::InvalidGroupId, None),
+        StreamsRequestError::HiddenTopics => (ErrorCode::TopicAuthorizationFailed, message),
+        StreamsRequestError::Denied(denied) => ((*denied).into(), None),
+        StreamsRequestError::InvalidTopology(_) => (ErrorCode::StreamsInvalidTopology, message),
+        StreamsRequestError::Coordinator(error) => (coordinators::code(error), None),
     }
 }
 

@@ -14,6 +14,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_broker::off_thread;
 use highwater_broker::session::Session;
 use highwater_env::Shutdown;
 use highwater_security::Principal;
@@ -21,9 +22,9 @@ use highwater_security::sasl::{
     Exchange, Mechanism, Rejection, RejectionCause, SaslListener, Step,
 };
 use highwater_types::wire::{Malformed, Reader};
+use parking_lot::Mutex;
 
-use super::blocking_step::{BlockingStep, Suspended};
-use super::error::LoginError;
+use super::LoginError;
 use super::messages::{self, Encoded, Framing};
 use crate::api_table::{API_VERSIONS, Api};
 use crate::network::header::RequestHead;
@@ -384,4 +385,66 @@ fn close(error: LoginError) -> Reply {
 
 fn shortened(text: &str) -> String {
     text.chars().take(LOGGED_CHARS_MAX).collect()
+}
+
+/// Receives the exchange when the step has succeeded.
+#[derive(Clone, Debug, Default)]
+struct Suspended(Arc<Mutex<Option<Box<Exchange>>>>);
+
+impl Suspended {
+    fn has_succeeded(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    fn resume(&self) -> Option<Box<Exchange>> {
+        self.0.lock().take()
+    }
+}
+
+/// Runs a step of an exchange on the blocking pool, if it reads files or takes milliseconds.
+///
+/// Such a step never completes a login, so all that it hands back to the gate is the exchange. The
+/// connection starts no other request in the meantime.
+struct BlockingStep {
+    listener: Arc<SaslListener>,
+    session: Session,
+    suspended: Suspended,
+    framing: Framing,
+    is_reauthentication: bool,
+}
+
+impl BlockingStep {
+    async fn run(self, mut exchange: Box<Exchange>, token: Vec<u8>) -> Outcome {
+        let mechanism = exchange.mechanism();
+        let session = self.session.clone();
+        let permit = self.listener.blocking_permit().await;
+        let stepped = off_thread(move || {
+            // The job keeps running if the connection is closed.
+            let _permit = permit;
+            match session.sasl_step(&mut exchange, &token)? {
+                Step::Challenge(challenge) => Ok((exchange, challenge)),
+                Step::Refused { rejection, .. } => Err(rejection),
+                Step::Authenticated { .. } => {
+                    Err(RejectionCause::Malformed("the login ended too early").into())
+                }
+            }
+        });
+        let rejection = match stepped.await {
+            Ok((exchange, challenge)) => {
+                *self.suspended.0.lock() = Some(exchange);
+                return messages::token(challenge, None, self.framing).into();
+            }
+            Err(rejection) => rejection,
+        };
+        let host = self.session.caller().address.ip();
+        let clock = self.session.clock();
+        self.listener.audit(host, mechanism, &rejection, clock.monotonic());
+        match self.is_reauthentication {
+            false => self.listener.counters.failed.increment(),
+            true => self.listener.counters.reauthentication_failed.increment(),
+        }
+        clock.sleep(self.listener.failure_delay).await;
+        let response = messages::rejection(mechanism, &rejection.cause, self.framing);
+        response.map_or(Outcome::NoReply, Outcome::from)
+    }
 }

@@ -10,7 +10,7 @@ use rustls::unbuffered::{
 };
 use rustls::{Error, ServerConfig};
 
-use crate::network::tls_error::TlsError;
+use crate::network::close_reason::TlsError;
 
 /// The limit of received bytes that cannot be processed yet: a partial record, or the records of a
 /// partial handshake message. Java limits the latter to 32 KiB.

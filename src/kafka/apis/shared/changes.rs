@@ -1,5 +1,5 @@
-//! The common part of AlterConfigs and IncrementalAlterConfigs: resource types, error codes and the
-//! order of results.
+//! What the APIs that change configs and topics share: the resource types, error codes and order of
+//! results of AlterConfigs and IncrementalAlterConfigs, and the mutation quota (KIP-599).
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use highwater_broker::configs::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, KeyChange, ResourceChange, ResourceName,
     ResourceType,
 };
-use highwater_broker::session::{Denied, Session};
+use highwater_broker::session::{Denied, OverQuota, Session};
 use highwater_broker::topics::Mode;
 use highwater_metadata::ChangeError;
 
@@ -109,4 +109,11 @@ fn code(error: &ChangeError<AlterConfigError>) -> ErrorCode {
         | AlterConfigError::Group(_) => ErrorCode::InvalidConfig,
         AlterConfigError::Storage(_) => ErrorCode::KafkaStorageError,
     }
+}
+
+pub(crate) const THROTTLED: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
+
+/// `rejects_from` is the API's first version whose clients retry after [`THROTTLED`].
+pub(crate) fn over_quota(version: i16, rejects_from: i16) -> OverQuota {
+    if version >= rejects_from { OverQuota::Reject } else { OverQuota::Throttle }
 }

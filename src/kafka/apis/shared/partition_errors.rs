@@ -1,11 +1,12 @@
-//! Error codes for the APIs that append to a partition: Produce and WriteTxnMarkers.
+//! The error codes of the APIs that append to a partition (Produce and WriteTxnMarkers), and of
+//! those that read it (Fetch, ListOffsets and OffsetForLeaderEpoch).
 
-use highwater_broker::{OpenPartitionError, PartitionAppendError};
+use highwater_broker::{FetchError, OpenPartitionError, PartitionAppendError};
 use highwater_log::AppendError;
 
 use crate::ErrorCode;
 
-pub fn code(error: &PartitionAppendError) -> ErrorCode {
+pub fn append_code(error: &PartitionAppendError) -> ErrorCode {
     match error {
         PartitionAppendError::Retired => ErrorCode::UnknownTopicOrPartition,
         PartitionAppendError::Offline => ErrorCode::KafkaStorageError,
@@ -30,5 +31,17 @@ pub fn open_code(error: &OpenPartitionError) -> ErrorCode {
         | OpenPartitionError::Stopped
         | OpenPartitionError::FailedBefore(_)
         | OpenPartitionError::Log(_) => ErrorCode::KafkaStorageError,
+    }
+}
+
+/// The error code of a failed read, for versions that identify topics by name.
+pub fn read_code(error: FetchError) -> ErrorCode {
+    match error {
+        FetchError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+        FetchError::OutOfRange => ErrorCode::OffsetOutOfRange,
+        FetchError::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
+        FetchError::UnknownLeaderEpoch => ErrorCode::UnknownLeaderEpoch,
+        FetchError::NotLeader | FetchError::UnknownReplica => ErrorCode::NotLeaderOrFollower,
+        FetchError::Storage | FetchError::Corrupt => ErrorCode::KafkaStorageError,
     }
 }
