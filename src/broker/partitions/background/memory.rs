@@ -1,5 +1,10 @@
-//! The task that watches the memory budget. It names each pool that stops work in the log and in
-//! `/readyz`, and has the allocator return free memory. It has no timer while nothing is short.
+//! Watches the memory budget.
+//!
+//! A task names each pool that stops work in the log and in `/readyz`, and has the allocator return
+//! free memory. It has no timer while nothing is short.
+//!
+//! A housekeeping job evicts the longest-idle producers of all partitions when producer state nears
+//! its memory limit. The policy is in `log::ProducerMemory`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +12,9 @@ use std::time::Duration;
 use highwater_env::{self as env, ByteBudget, Clock, Pool, Shutdown, off_thread};
 use highwater_observe::{Health, Warning, info, warn};
 
-use super::mebibytes;
+use super::{Background, mebibytes};
 use crate::context::Context;
+use crate::scheduler::Job;
 
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -132,5 +138,39 @@ fn consequence(pool: Pool) -> &'static str {
         Pool::ShareDelivery => "new share sessions and share-partitions wait;",
         Pool::Schedules => "new scheduled records get a retriable error;",
         _ => "requests wait or get a retriable error;",
+    }
+}
+
+/// The retry interval while all producers are too recent to be evicted.
+const EVICTION_RETRY_MS: i64 = 1_000;
+
+impl Background {
+    /// Schedules an eviction whenever producer state comes under memory pressure.
+    pub(super) fn watch_producer_memory(&self) {
+        let scheduler = Arc::downgrade(&self.scheduler);
+        self.partitions.producer_memory().on_pressure(move || {
+            if let Some(scheduler) = scheduler.upgrade() {
+                scheduler.schedule(0, Job::EvictProducers);
+            }
+        });
+    }
+
+    /// Locks each open partition twice: to count its idle producers, and to evict them. Blocks.
+    pub(super) fn evict_producers(&self) {
+        let memory = self.partitions.producer_memory();
+        let partitions = self.partitions.open_partitions();
+        let mut census = memory.begin_eviction(self.env.clock.wall());
+        for partition in &partitions {
+            partition.lock().log.count_idle_producers(&mut census);
+        }
+        let mut eviction = census.select();
+        for partition in &partitions {
+            partition.lock().log.evict_producers(&mut eviction);
+        }
+        if memory.finish_eviction(&eviction) {
+            self.scheduler.schedule(EVICTION_RETRY_MS, Job::EvictProducers);
+        } else {
+            env::trim_heap();
+        }
     }
 }

@@ -4,9 +4,8 @@
 //!   expiry.
 //! - `retention` is the job that deletes old segments.
 //! - `space` is the job that watches a log directory which is short of space.
-//! - `memory` reports the pools of the memory budget that stop work.
+//! - `memory` reports the pools of the memory budget that stop work, and evicts idle producers.
 //! - `journal_checkpoints` frees the space of the write-ahead journals.
-//! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
 //! - `tiering` moves segments to the object store.
@@ -16,7 +15,6 @@ mod housekeeping;
 mod journal_checkpoints;
 mod memory;
 pub mod moves;
-mod producer_eviction;
 mod retention;
 mod space;
 pub mod tiering;

@@ -4,25 +4,22 @@
 //! appends, reads fail with KAFKA_STORAGE_ERROR, and it gets no clean shutdown marker.
 //!
 //! - `checkpoints`: the offset checkpoints, and their entries for deleted topics.
-//! - `log_starts`: verifies the log start offset checkpoint.
-//! - `start_mark`: records that this checkpoint covers every segment that was unlinked.
+//! - `log_starts`: verifies the log start offset checkpoint, and records that it covers every
+//!   segment that was unlinked.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
 //! - `space`: keeps a floor of free space, and reports a full disk.
 //! - `stalls`: detects a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
-//! - `events`: what a directory reports to its listener.
 
 mod checkpoints;
-mod events;
 mod failures;
 mod log_starts;
 pub mod open_logs;
 mod space;
 pub mod stalls;
-mod start_mark;
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -45,15 +42,12 @@ use parking_lot::Mutex;
 pub use self::checkpoints::CHECKPOINTS;
 pub(crate) use self::checkpoints::FutureLogOffsets;
 use self::checkpoints::{StaleEntries, read_checkpoint};
-pub(crate) use self::events::{DirectoryEvent, DirectoryListener};
-pub use self::failures::DirectoryFailures;
-pub use self::failures::FailedDirectory;
+pub use self::failures::{DirectoryFailures, FailedDirectory};
 pub use self::log_starts::LogStartCorrection;
-use self::log_starts::StoredLogStarts;
+use self::log_starts::{StartMark, StoredLogStarts};
 use self::open_logs::OpenLogs;
 use self::space::{DiskFullState, SpaceState};
 pub use self::space::{SpaceLevel, SpaceReport};
-use self::start_mark::StartMark;
 
 /// How long appends stay on the blocking pool after a stall.
 const STALL_DURATION: Duration = Duration::from_millis(100);
@@ -130,7 +124,7 @@ impl LogDir {
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let held_logs = held::logs(env.files.as_ref(), &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
-        let was_marked = start_mark::take(env.files.as_ref(), &directory, &failures);
+        let was_marked = log_starts::take_start_mark(env.files.as_ref(), &directory, &failures);
         let read = |kind| read_checkpoint(&directory, kind);
         let recovery_points = read(Checkpoint::RecoveryPoint)?;
         let high_watermarks = read(Checkpoint::HighWatermark)?;
@@ -402,4 +396,22 @@ impl LogDir {
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A change that requires background work, reported so that a log directory does not depend on the
+/// scheduler. Each event is emitted once and not again until that work has started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectoryEvent {
+    OffsetsChanged,
+    /// The checkpoint files contain entries of deleted topics.
+    HasStaleEntries,
+    /// A log was written or read, so it holds resources that can be released once it is idle.
+    Active,
+    /// The free space has come near the floor.
+    SpaceIsShort,
+}
+
+pub trait DirectoryListener: Debug + Send + Sync {
+    /// May be called on an async thread with a partition's lock held, so it must not block.
+    fn on_event(&self, directory: &Arc<LogDir>, event: DirectoryEvent);
 }

@@ -4,14 +4,13 @@
 //! - `append`: appends, transaction verification and transaction markers.
 //! - `follower`: the changes that only the mirror makes to a read-only topic.
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
-//! - `sync`: sync work, and the responses that wait for it.
+//! - `sync`: sync work, the responses that wait for it, and the list of durable segments.
 //! - `journal`: appends that the write-ahead journal makes durable.
 //! - `wal`: appends that the write-ahead log of a cluster makes durable.
-//! - `purgatory`, `fetch_watch`: the fetches that wait for data.
+//! - `purgatory`: the fetches and fetch sessions that wait for data.
 //! - `delay`: the records that a delay topic still hides.
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
 //! - `firing_leases`: the fencing tokens and holds of a cluster's schedule partitions.
-//! - `events`: what a partition reports to its listener.
 //! - `state`: whether the partition accepts appends.
 //! - `idle`, `cleaning_state`: idle logs, and the cleaner's state.
 //! - `tiering`: the state of tiered storage.
@@ -30,8 +29,6 @@
 mod append;
 mod cleaning_state;
 mod delay;
-mod events;
-mod fetch_watch;
 mod firing_leases;
 mod follower;
 mod holds;
@@ -40,13 +37,13 @@ mod index_queries;
 mod journal;
 mod offsets;
 mod purgatory;
-mod segment_list;
 mod state;
 mod sync;
 mod tiering;
 mod topic;
 mod wal;
 
+use std::fmt::Debug;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -60,15 +57,15 @@ use tokio::sync::watch;
 pub use self::append::{PartitionAppendError, SyncNeed};
 pub(crate) use self::cleaning_state::CleaningState;
 use self::delay::DelayQueue;
-pub(crate) use self::events::{PartitionEvent, PartitionListener};
-pub use self::fetch_watch::{SessionChanges, Watch, Watcher};
 pub use self::firing_leases::FiringToken;
 use self::holds::Holds;
 pub use self::holds::{Hold, HoldReason, ScheduleProgress};
 use self::journal::JournalState;
 pub(crate) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;
-pub use self::purgatory::{Competitors, DelayedFetch, FetchPurgatory};
+pub use self::purgatory::{
+    Competitors, DelayedFetch, FetchPurgatory, SessionChanges, Watch, Watcher,
+};
 pub use self::state::DAMAGE_REMEDY;
 use self::state::{AtomicState, State};
 pub(crate) use self::sync::SyncLane;
@@ -364,4 +361,44 @@ impl Partition {
     fn emit(&self, event: PartitionEvent) {
         self.topic.listener.on_event(self, event);
     }
+}
+
+/// A partition does not know the sync threads, the scheduler or the cleaner. It reports what has
+/// happened, and the listener decides which work follows. Events are plain values that are
+/// delivered synchronously, so emitting one allocates nothing and takes no lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartitionEvent {
+    /// The first batch since the last sync was appended, and it needs no immediate sync.
+    Appended,
+    Rolled,
+    /// The partition must be synced now. Not emitted again until the sync work has been taken.
+    SyncRequested,
+    /// The log's files must be synced so that they can be closed. No response waits for that.
+    ClosingSyncRequested,
+    Synced,
+    /// The sync that retention was waiting for has completed.
+    RetentionUnblocked,
+    LastStableOffsetAdvanced,
+    /// The log may need cleaning, for example because it was opened or its config changed.
+    CleaningCheckRequested,
+    /// A tiered log was opened or reconfigured, or has a newly synced segment.
+    TieringRequested,
+    /// A partition of a schedule topic was opened, or its config has changed.
+    SchedulerNeeded,
+    /// The log is held for firings of which no schedule partition has a lease.
+    HoldUnclaimed,
+    /// The log has opened files, and holds at least this many file descriptors.
+    Active {
+        descriptors: usize,
+    },
+    /// The log has closed its files, or will never use them again.
+    Idle,
+    /// An operation on the log failed because the process is out of file descriptors.
+    OutOfDescriptors,
+}
+
+pub trait PartitionListener: Debug + Send + Sync {
+    /// May be called on an async thread with the partition's lock held, so it must neither block
+    /// nor take that lock.
+    fn on_event(&self, partition: &Partition, event: PartitionEvent);
 }

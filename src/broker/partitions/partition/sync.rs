@@ -1,13 +1,19 @@
 //! The partition's side of a sync: requesting it, waiting for it, handing the work to a sync
 //! thread, and completing or retrying it.
+//!
+//! The partition manifest lists a segment once it is durable. It is unlisted durably before it is
+//! replaced or truncated. Retention needs neither, because the log start offset shows what it has
+//! deleted. Each change is made under the partition's lock, so that an older list never overwrites
+//! a newer one.
 
 use std::future::poll_fn;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 
-use highwater_env::is_resource_exhausted;
+use highwater_env::{is_path_error, is_resource_exhausted};
 use highwater_log::SyncWork;
 use highwater_observe::error;
 use highwater_types::{DirectoryId, Offset};
@@ -306,6 +312,40 @@ impl SyncWaiter {
             if self.is_complete() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+    }
+}
+
+impl Partition {
+    /// Lists the durable segments. Until the next call succeeds, a failure only leaves the loss of
+    /// the newest ones undetected. Does not sync.
+    pub fn list_segments(&self, appender: &Appender) {
+        if let Err(error) = self.write_segment_list(appender)
+            && !is_resource_exhausted(&error)
+            && !is_path_error(&error)
+        {
+            self.directory().fail(&format!("writing the partition manifest failed: {error}"));
+        }
+    }
+
+    /// Must precede any change of the segments that begin below `end`. Blocks.
+    pub(crate) fn unlist_segments_below(&self, end: Offset) -> io::Result<()> {
+        let mut appender = self.lock();
+        appender.log.unlist_segments_below(end);
+        self.write_segment_list(&appender)?;
+        drop(appender);
+        self.directory().sync_manifest()
+    }
+
+    /// Lists all segments again, once their replacements are in place.
+    pub(crate) fn relist_segments(&self) {
+        let mut appender = self.lock();
+        appender.log.relist_segments();
+        self.list_segments(&appender);
+    }
+
+    fn write_segment_list(&self, appender: &Appender) -> io::Result<()> {
+        let segments = appender.log.durable_segments();
+        self.directory().manifest().list_segments(self.topic.id, &self.name(), &segments)
     }
 }
 

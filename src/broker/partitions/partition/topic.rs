@@ -15,9 +15,8 @@ use highwater_log::BatchRules;
 use highwater_types::{PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 
-use super::Partition;
-use super::events::PartitionListener;
 use super::purgatory::FetchPurgatory;
+use super::{Partition, PartitionListener};
 use crate::delivery_context::DeliveryContext;
 use crate::log_dir::LogDir;
 

@@ -1,19 +1,22 @@
-//! What is known about a partition without opening its log.
+//! What is known about a partition without opening its log, also for the commands that read logs
+//! without running a broker.
 //!
 //! A partition that has never been written to has no directory, and reading it must not create one.
 
+use std::collections::HashMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_config::TopicSettings;
 use highwater_env::{FileStat, FileSystem, OpenMode};
-use highwater_log::segment_bases;
+use highwater_log::{DamageRules, is_log_of, segment_bases};
 use highwater_metadata::Topic;
 use highwater_observe::warn;
 use highwater_records::format::time_index::{ENTRY_LEN, TimeIndex};
 use highwater_storage::Checkpoint;
+use highwater_storage::manifest::Manifest;
 use highwater_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::{ClosedPartition, PartitionRegistry};
@@ -302,6 +305,59 @@ fn is_dirty(segments: &[(Offset, u64)], cleaned_to: Offset, settings: &TopicSett
     let ratio = if total == 0 { 0.0 } else { dirty_bytes as f64 / total as f64 };
     let has_lag = settings.max_compaction_lag_ms < i64::MAX && dirty_bytes > 0;
     has_lag || ratio > settings.min_cleanable_dirty_ratio
+}
+
+/// The directory of one partition, and the rules by which its recovery detects corruption.
+#[derive(Debug)]
+pub struct StoredLog {
+    pub name: TopicPartition,
+    pub topic_id: TopicId,
+    pub path: PathBuf,
+    pub rules: DamageRules,
+}
+
+impl PartitionRegistry {
+    /// Returns all partitions that have a log, ordered by name. Their segments are those that
+    /// the manifests on `disk` list, because this broker may roll more on an overlay. Blocks.
+    pub fn stored_logs(&self, disk: &Arc<dyn FileSystem>) -> Vec<StoredLog> {
+        let image = self.metadata.image();
+        let mut manifests = HashMap::new();
+        for directory in self.placement.directories() {
+            // Startup has reported a manifest that cannot be read.
+            if let Ok(manifest) = Manifest::load(disk, directory.path()) {
+                manifests.insert(directory.path(), manifest);
+            }
+        }
+        let mut all = Vec::new();
+        for (name, directory) in self.placement.stored_partitions() {
+            let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+            let path = directory.path_of(&name);
+            let is_missing = matches!(self.find_missing(&directory, &name, topic.id), Ok(Some(_)));
+            if is_missing || !is_log_of(directory.env().files.as_ref(), &path, topic.id) {
+                continue;
+            }
+            let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);
+            let mut evidence = directory.evidence(topic.id, &name);
+            if let Some(manifest) = manifests.get(directory.path())
+                && let Some(epoch) = self.metadata.previous_broker_epoch()
+            {
+                evidence.segments = manifest.segments_of(topic.id, &name, epoch);
+            }
+            let rules = DamageRules::new(
+                &self.policy_of(&image, topic).settings,
+                directory.start_mode(&name),
+                &evidence,
+                entry(Checkpoint::LogStart),
+                directory.log_start_checkpoint(),
+                entry(Checkpoint::Cleaner),
+            );
+            let Some(state) = topic.partition(name.partition) else { continue };
+            let rules = rules.in_leader_epoch(state.leader_epoch);
+            all.push(StoredLog { name, topic_id: topic.id, path, rules });
+        }
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
 }
 
 #[cfg(test)]

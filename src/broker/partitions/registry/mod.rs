@@ -8,18 +8,17 @@
 //! - `open`, `create`, `parallel`, `recovery_progress`: opening and creating logs.
 //! - `closed`: what is known about a partition without opening or creating its log.
 //! - `handover`: partitions that other brokers lead, and that come and go.
-//! - `downloads`: waiting for remote segments. `delivery`: the delay and holds of an opened log.
+//! - `downloads`: waiting for remote segments.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
 //! - `remove`, `stray`: deleted topics and unknown directories.
 //! - `transactions`: the open transactions of logs that were just opened, or deleted.
 //! - `truncation`: closes, truncates and reopens the log of a mirrored partition.
-//! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
+//! - `missing`, `lost_directories`: lost logs and log directories.
 
 mod checkpoints;
 mod closed;
 mod create;
-mod delivery;
 mod downloads;
 mod handover;
 pub mod lost_directories;
@@ -29,7 +28,6 @@ mod parallel;
 mod placement;
 mod recovery_progress;
 mod remove;
-mod stored;
 pub mod stray;
 pub mod transactions;
 mod truncation;
@@ -51,24 +49,22 @@ use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPart
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
 
-pub use self::closed::{Readable, size_on_disk};
+pub use self::closed::{Readable, StoredLog, size_on_disk};
 pub use self::missing::MissingLog;
 pub use self::open::OpenPartitionError;
 use self::open::Rejection;
 pub use self::placement::Placement;
 pub(crate) use self::remove::remove_deleted_directory;
-pub use self::stored::StoredLog;
 use self::stray::VacatedNames;
 pub use self::transactions::RecoveredTransaction;
 use self::transactions::{OrphanedTransactions, RecoveredTransactions};
-use super::delivery_context::DeliveryContext;
-use super::deployment::Deployment;
-use super::dynamic_config::DynamicConfig;
-use super::internal_topics::{is_internal, topic_settings};
-use super::log_dir::LogDir;
-use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
-use super::scheduler::{Job, Scheduler};
-use crate::partition::PartitionListener;
+use crate::delivery_context::DeliveryContext;
+use crate::deployment::Deployment;
+use crate::dynamic_config::DynamicConfig;
+use crate::internal_topics::{is_internal, topic_settings};
+use crate::log_dir::LogDir;
+use crate::partition::{Partition, PartitionListener, Slot, TopicPartitions, TopicPolicy};
+use crate::scheduler::{Job, Scheduler};
 
 /// All partitions of this node.
 #[derive(Debug)]

@@ -11,11 +11,13 @@ use highwater_log::{
 };
 use highwater_observe::{error, info, warn};
 use highwater_storage::Checkpoint;
+use highwater_storage::remote::without_waiting;
 use highwater_types::{DirectoryId, Offset, TopicId, TopicPartition};
 
-use super::ClosedPartition;
 use super::recovery_progress::LogRecovery;
 use super::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
+use super::{ClosedPartition, PartitionRegistry};
+use crate::internal_topics::is_internal;
 use crate::log_dir::{FutureLogOffsets, LogDir};
 use crate::partition::{Partition, SlotState};
 use crate::scheduler::Job;
@@ -456,4 +458,28 @@ pub(super) fn fail_if_unsynced(directory: &LogDir, error: &OpenError) {
 
 pub(super) fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {
     OpenError::Io { directory, source }.into()
+}
+
+impl PartitionRegistry {
+    /// Rebuilds what delayed and scheduled delivery keep in memory about a log, before its
+    /// partition is published. Blocks.
+    fn restore_delivery(&self, partition: &Partition) {
+        let context = &self.delivery_context;
+        if !self.deployment.leaders_can_move() {
+            return partition.restore_delay(context.started);
+        }
+        // Another broker may have appended since this one started. A download would delay the
+        // takeover of other partitions.
+        without_waiting(|| partition.restore_delay(context.read_clocks()));
+        let topic = partition.topic();
+        let view = partition.offsets().view;
+        let may_be_target =
+            !is_internal(topic.name.as_str()) && topic.policy().delivery.schedule().is_none();
+        if may_be_target
+            && view.log_start < view.log_end
+            && context.has_schedule_topics(&self.metadata.image())
+        {
+            partition.hold_unclaimed(view.log_start);
+        }
+    }
 }

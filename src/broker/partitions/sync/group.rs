@@ -1,17 +1,17 @@
 //! Syncs one group of partitions: with a commit of the journal where that suffices, and otherwise
-//! with fsyncs of their own files.
+//! with fsyncs of their own files. The last step in making a new log durable is to list it in the
+//! partition manifest.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use highwater_env::is_path_error;
+use highwater_env::{is_path_error, is_resource_exhausted};
+use highwater_log::sync_new_log;
 use highwater_storage::journal::CommitError;
 use highwater_types::DirectoryId;
 
-use super::listing::list_new_logs;
-use super::pool::{SyncFailed, SyncPool};
-use super::write_back::WriteBack;
+use super::pool::{SyncFailed, SyncPool, WriteBack};
 use crate::log_dir::LogDir;
 use crate::partition::{JournaledAppends, Partition, TakenSync, WRITE_BACK_BYTES};
 
@@ -158,4 +158,52 @@ fn was_renamed((partition, taken): &TakenLog<'_>, error: &io::Error) -> bool {
     // partition's lock.
     let _no_move = partition.lock();
     partition.is_retired() || !Arc::ptr_eq(&partition.directory(), &taken.directory)
+}
+
+/// Syncs the directories of `logs` and lists them, without waiting for a sync of their segments.
+/// Errors are those of [`list_new_logs`]. Blocks.
+pub(crate) fn complete_new_logs(directory: &LogDir, logs: &[&Partition]) -> io::Result<()> {
+    let mut synced = Vec::new();
+    for log in logs {
+        let path = directory.path().join(log.name().to_string());
+        match sync_new_log(directory.env().files.as_ref(), &path) {
+            Ok(()) => synced.push(*log),
+            // The log was deleted or has moved, or its own sync will report the error.
+            Err(error) if is_path_error(&error) => {}
+            Err(error) => return Err(fail_if_fatal(directory, error)),
+        }
+    }
+    list_new_logs(directory, &synced)
+}
+
+/// Syncs `directory`, and then lists `logs`, whose own directories are synced, durably. An error
+/// that is no lack of file descriptors or disk space takes the directory offline. Blocks.
+pub fn list_new_logs(directory: &LogDir, logs: &[&Partition]) -> io::Result<()> {
+    if logs.is_empty() {
+        return Ok(());
+    }
+    let listed = directory.sync_dir().and_then(|()| record(directory, logs));
+    listed.map_err(|error| fail_if_fatal(directory, error))
+}
+
+fn fail_if_fatal(directory: &LogDir, error: io::Error) -> io::Error {
+    if !is_resource_exhausted(&error) {
+        directory.metrics().sync_failures.increment();
+        directory.fail(&format!("recording new logs failed: {error}"));
+    }
+    error
+}
+
+fn record(directory: &LogDir, logs: &[&Partition]) -> io::Result<()> {
+    let manifest = directory.manifest();
+    for log in logs {
+        match manifest.record_first(log.topic().id, log.name()) {
+            Ok(()) => log.mark_listed(),
+            // The log is durable, so its records need not wait. Its next sync tries again.
+            Err(error) if is_resource_exhausted(&error) || is_path_error(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    // Not to be mistaken for an error that may be retried.
+    manifest.sync().map_err(io::Error::other)
 }

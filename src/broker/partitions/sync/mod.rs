@@ -19,9 +19,7 @@
 
 mod checkpoint;
 mod group;
-mod listing;
 mod pool;
-mod write_back;
 
 use std::collections::VecDeque;
 use std::io;
@@ -35,11 +33,10 @@ use highwater_types::DirectoryId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(crate) use self::checkpoint::{checkpoint_journal, sync_now};
+pub(crate) use self::group::complete_new_logs;
+pub use self::group::list_new_logs;
 use self::group::sync_group;
-pub(crate) use self::listing::complete_new_logs;
-pub use self::listing::list_new_logs;
-use self::pool::SyncPool;
-use self::write_back::WriteBack;
+use self::pool::{SyncPool, WriteBack};
 use super::partition::{Partition, SyncLane};
 
 /// Concurrent fsyncs on one file system share journal commits, so ordinary topics get many at a

@@ -1,4 +1,5 @@
-//! Fsyncs the files of one group in parallel.
+//! The helpers of a sync thread: they fsync the files of one group in parallel, and start writing
+//! journaled segments early.
 //!
 //! Concurrent fsyncs on one file system share journal commits: 500 dirty files took 1.6 s one at a
 //! time, and 50 ms sixteen at a time. Worker threads are started when a group first needs them, and
@@ -7,6 +8,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 use highwater_env::{File, FileSystem, is_resource_exhausted, spawn_thread};
 use highwater_log::{SyncWork, sync_new_log};
@@ -187,6 +189,31 @@ impl Target {
         };
         let is_directory = !matches!(self.kind, TargetKind::File(_));
         synced.map_err(|error| SyncFailed { work: self.work, error, is_directory })
+    }
+}
+
+/// Further files are skipped, and left to their next sync.
+const QUEUED_MAX: usize = 16;
+
+/// Starts writing journaled segments to the disk early, without making them durable.
+///
+/// Otherwise a checkpoint or a roll would queue up to a whole journal file of data at once, and the
+/// commits behind it would wait. Starting the writes takes CPU time, so a separate thread does it.
+/// It starts with the first file, and ends when this is dropped.
+#[derive(Debug, Default)]
+pub(super) struct WriteBack(Option<SyncSender<Arc<dyn File>>>);
+
+impl WriteBack {
+    /// Best effort. Never blocks.
+    pub(super) fn start(&mut self, file: Arc<dyn File>) {
+        if self.0.is_none() {
+            let (sender, files) = sync_channel::<Arc<dyn File>>(QUEUED_MAX);
+            let run = move || files.iter().for_each(|file| file.begin_sync());
+            self.0 = spawn_thread("write-back", run).ok().map(|_| sender);
+        }
+        if let Some(sender) = &self.0 {
+            let _ = sender.try_send(file);
+        }
     }
 }
 

@@ -2,24 +2,24 @@
 //!
 //! A partition is queued for a check when it may have become dirty: a segment was rolled, a
 //! transaction or sync that blocked cleaning has completed, a compaction lag has expired, its
-//! config changed, or it was opened. Of the queued logs that are due, the dirtiest is cleaned first
-//! (`selection`). A partition without writes is not queued.
+//! config changed, or it was opened. Of the queued logs that are due, the dirtiest is cleaned
+//! first. A partition without writes is not queued.
 //!
 //! A `worker` thread holds the partition's cleaning lock for a whole round, and the partition's
 //! lock only for the renames after each group of segments. `throttler` limits its I/O. A log whose
 //! cleaning fails is reported and marked uncleanable until the next restart; other logs are not
 //! affected.
 
-mod selection;
 mod throttler;
 mod worker;
 
+use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use highwater_env::spawn_thread;
-use highwater_log::compaction::CleanError;
+use highwater_log::compaction::{Assessment, CleanError};
 use highwater_observe::error;
 use parking_lot::{Condvar, Mutex};
 
@@ -176,8 +176,22 @@ impl CleaningQueue {
     }
 }
 
+/// Returns the index of the log to clean first: overdue logs, then the highest dirty ratio.
+fn most_urgent(assessments: &[Assessment]) -> Option<usize> {
+    let indexed = assessments.iter().enumerate();
+    indexed.max_by(|(_, a), (_, b)| compare_urgency(a, b)).map(|(index, _)| index)
+}
+
+fn compare_urgency(a: &Assessment, b: &Assessment) -> Ordering {
+    let overdue = |assessment: &Assessment| assessment.overdue_ms > 0;
+    overdue(a).cmp(&overdue(b)).then(a.dirty_ratio().total_cmp(&b.dirty_ratio()))
+}
+
 #[cfg(test)]
 mod tests {
+    use highwater_log::compaction::DirtyRange;
+    use highwater_types::Offset;
+
     use super::*;
 
     #[test]
@@ -202,5 +216,28 @@ mod tests {
         queue.stop();
         assert!(second.into_iter().all(|thread| thread.join().expect("no panic")));
         assert_eq!(queue.set_thread_target(5), 0, "no thread starts during shutdown");
+    }
+
+    fn assessment(clean_bytes: u64, cleanable_bytes: u64, overdue_ms: i64) -> Assessment {
+        Assessment {
+            range: DirtyRange { from: Offset::ZERO, to: Offset::ZERO },
+            clean_bytes,
+            cleanable_bytes,
+            overdue_ms,
+            checkpoint_invalid: false,
+            next_look: None,
+            waits_for_settled: false,
+        }
+    }
+
+    #[test]
+    fn overdue_logs_come_first_and_then_the_dirtiest() {
+        let half = assessment(50, 50, 0);
+        let most = assessment(10, 90, 0);
+        let late = assessment(90, 10, 5);
+        assert_eq!(most_urgent(&[half, most]), Some(1));
+        assert_eq!(most_urgent(&[most, half]), Some(0));
+        assert_eq!(most_urgent(&[late, most, half]), Some(0));
+        assert_eq!(most_urgent(&[]), None);
     }
 }

@@ -19,10 +19,11 @@ use highwater_storage::remote::{StoreError, is_store_error};
 use highwater_types::Offset;
 use parking_lot::Mutex;
 
+use super::CleaningQueue;
 use super::throttler::{
     BytesLeft, RateLimiter, RoundThrottler, SpaceLimit, WorkSlice, is_round_cancelled,
 };
-use super::{CleaningQueue, selection};
+use crate::background::cleaner;
 use crate::context::Context;
 use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
@@ -98,7 +99,7 @@ impl Worker {
                 assessments.push(assessment);
             }
         }
-        let chosen = due.swap_remove(selection::most_urgent(&assessments)?);
+        let chosen = due.swap_remove(cleaner::most_urgent(&assessments)?);
         self.queue.add(due);
         let dirty_percent = assessments.iter().map(Assessment::dirty_ratio).fold(0.0, f64::max);
         self.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);

@@ -5,10 +5,9 @@
 //! changes and by each retention pass. One thread at a time makes a `pass` over it. A failed task
 //! is repeated without end; meanwhile the local segments are served, and the disk fills.
 //!
-//! A cluster uploads small segments, and has further threads that `merge` them, so that no upload
+//! A cluster uploads small segments, and has further threads that merge them, so that no upload
 //! waits for that.
 
-mod merge;
 mod pass;
 mod queue;
 
