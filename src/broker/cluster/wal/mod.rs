@@ -4,14 +4,13 @@
 //! - `writer` is the thread that packs them into objects and starts their uploads.
 //! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether the log is
 //!   still open, and only then completes the syncs.
-//! - `attachment` says whether objects go to the WAL store, and `supervisor` changes that.
+//! - `attachment` says whether objects go to the WAL store, and has the thread that changes that.
 //!
 //! Whatever goes wrong ends the incarnation. The next leaders start from what is in the store.
 
 mod attachment;
 mod confirmer;
 mod queue;
-mod supervisor;
 mod writer;
 
 use std::collections::BTreeSet;
@@ -108,7 +107,7 @@ impl Wal {
     ) -> io::Result<Option<JoinHandle<()>>> {
         let Some(wal_store) = self.store.wal_store().cloned() else { return Ok(None) };
         let wal = Arc::clone(self);
-        spawn_thread("wal-store", move || supervisor::run(&wal, &wal_store, random.as_ref()))
+        spawn_thread("wal-store", move || attachment::supervise(&wal, &wal_store, random.as_ref()))
             .map(Some)
     }
 

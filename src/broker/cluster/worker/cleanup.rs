@@ -2,10 +2,8 @@
 //!
 //! Everything is deleted only after a delay, so that a command can finish reading from an earlier
 //! summary, and not while an export needs it. What an incarnation leaves is deleted by the next
-//! leaders and by the controller.
-//!
-//! Deletes the write-ahead logs that are closed, and that no partition needs. The controller does
-//! this.
+//! leaders and by the controller, which deletes the closed write-ahead logs that no partition
+//! needs.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;

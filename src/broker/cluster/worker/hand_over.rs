@@ -19,8 +19,7 @@ use highwater_storage::remote::Interruption;
 use highwater_storage::remote::wal::{AdoptedId, WalId};
 use highwater_types::BrokerId;
 
-use super::adoption::write_adopted;
-use super::plan::{Adoptions, Partitions, log_ids};
+use super::adoption::{Adoptions, Partitions, log_ids, write_adopted};
 use super::{CHECK_INTERVAL, WorkError, Worker};
 use crate::messages::{CancelHandOver, HandOver, HandedOver, LedPartition, ROUND_PARTITIONS_MAX};
 use crate::outgoing::Ended;

@@ -2,9 +2,8 @@
 //! the metadata. One decides what is in this broker's summaries, so these steps never overlap:
 //!
 //! - `summaries` bounds the write-ahead log.
-//! - `plan` finds the partitions that this broker should lead, and does not. `failover` gets those
-//!   without a leader, unless `obstacles` make them wait, and `hand_over` gets the others. Both end
-//!   in an `adoption`.
+//! - `adoption` finds the partitions that this broker should lead, and does not. `failover` gets
+//!   those without a leader, and `hand_over` gets the others. Both end in the steps of `adoption`.
 //!
 //! The third is in `cleanup`. It deletes what a summary has replaced, and the write-ahead logs of
 //! earlier incarnations.
@@ -13,8 +12,6 @@ mod adoption;
 mod cleanup;
 pub(super) mod failover;
 mod hand_over;
-mod obstacles;
-mod plan;
 mod summaries;
 
 use std::collections::HashSet;
@@ -37,10 +34,10 @@ use highwater_types::{BrokerId, PartitionIndex};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use self::adoption::Plan;
 use self::cleanup::{Cleanup, Unused};
+use self::failover::{OtherTakeover, Postponed};
 use self::hand_over::Leaders;
-use self::obstacles::{OtherTakeover, Postponed};
-use self::plan::Plan;
 use self::summaries::LastSummary;
 use super::outgoing::Outgoing;
 use super::wal::{StopOnDrop, Wal};
@@ -156,7 +153,7 @@ impl Worker {
         registry: &Arc<PartitionRegistry>,
     ) -> bool {
         let plan = Plan::of(image, node);
-        plan::failovers(image, node).is_empty()
+        adoption::failovers(image, node).is_empty()
             && plan.hand_overs.is_empty()
             && plan.is_controller == registry.is_controller()
             && image.topics.values().all(|topic| serves_led_partitions(registry, topic, node))
@@ -277,8 +274,8 @@ impl Worker {
         Plan::of(&self.metadata.image(), self.wal.incarnation.node_id())
     }
 
-    fn failovers(&self) -> plan::Adoptions {
-        plan::failovers(&self.metadata.image(), self.wal.incarnation.node_id())
+    fn failovers(&self) -> adoption::Adoptions {
+        adoption::failovers(&self.metadata.image(), self.wal.incarnation.node_id())
     }
 
     /// For a stalled read or call, which must give way to any takeover but those from `known` WALs.
