@@ -2,23 +2,33 @@
 //!
 //! Any request may arrive late, or from a broker that no longer leads the source. The partition's
 //! fencing tokens make that harmless.
+//!
+//! An intent that has no outcome is decided by searching its target for the fired records. Nothing
+//! else appends them, and the appends that are still under way are fenced first, so what the
+//! target's log holds is final once it is synced.
 
+use std::collections::HashSet;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_broker_partitions::partition::{Partition, SyncWaiter};
+use highwater_broker_partitions::record_spans::RecordSpans;
 use highwater_broker_partitions::registry::Lookup;
 use highwater_broker_peers::Routes;
 use highwater_broker_peers::router::{PartitionRef, is_plain_batch};
-use highwater_env::Step;
-use highwater_types::BrokerId;
+use highwater_env::{Clock, Step};
+use highwater_log::schedule::firing_log::may_be_fired;
+use highwater_log::schedule::headers::Provenance;
+use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
+use highwater_log::{LogView, Origin, ValidatedBatch};
+use highwater_records::batch::BatchHeader;
+use highwater_types::{BrokerId, Offset, PartitionIndex, Timestamp};
 
-use super::firing::Appends;
-use super::in_doubt::search;
 use super::messages::{
-    AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, LeasedHold,
-    ReleaseHolds, SearchFiring, SearchedFiring,
+    AppendFirings, AppendedFiring, BeginFirings, BegunFiring, FiringBatches, FoundRecord,
+    LeasedHold, ReleaseHolds, SearchFiring, SearchedFiring,
 };
 use super::pending_ids::find_pending_ids;
 use super::progress::describe_schedules;
@@ -209,4 +219,99 @@ async fn for_each_blocking<I: Send + 'static, T: Send + 'static>(
     let stopped = |_| Err("the broker is shutting down".to_owned());
     let handled = schedules.run_blocking(&schedules.firing_threads, work).await;
     handled.unwrap_or_else(|_| (0..count).map(stopped).collect())
+}
+
+#[derive(Debug)]
+struct Appends {
+    partition: Arc<Partition>,
+    offsets: Vec<Offset>,
+    failure: Option<String>,
+}
+
+impl Appends {
+    /// The first failure ends the appends. Blocks.
+    fn append(partition: Arc<Partition>, batches: Vec<Bytes>, clock: &dyn Clock) -> Self {
+        partition.wait_for_descriptors();
+        let mut appends = Self { partition, offsets: Vec::new(), failure: None };
+        let mut batches = batches.into_iter();
+        let appended =
+            batches.try_for_each(|batch| appends.append_batch(batch.into(), clock.wall()));
+        appends.failure = appended.err().map(|error| error.to_string());
+        appends
+    }
+
+    /// Keeps `waiter` pending until the records are durable, whatever the durability of the topic.
+    fn request_sync(&self, waiter: &Arc<SyncWaiter>) {
+        if let Some(last) = self.offsets.last() {
+            self.partition.queue_sync();
+            self.partition.add_sync_waiter(last.plus(1), waiter);
+        }
+    }
+
+    /// Returns the offsets of the records, if all are durable.
+    fn result(&self) -> Result<Vec<Offset>, String> {
+        let name = self.partition.name();
+        if let Some(failure) = &self.failure {
+            return Err(format!("cannot append to {name}: {failure}"));
+        }
+        if self.offsets.last().is_some_and(|last| *last >= self.partition.synced_offset()) {
+            return Err(format!("{name} has not been synced"));
+        }
+        Ok(self.offsets.clone())
+    }
+
+    /// The batch gets LogAppendTime in any topic. Its time is later than its intent's, which lets a
+    /// backup cut both logs consistently.
+    fn append_batch(&mut self, bytes: Vec<u8>, now: Timestamp) -> io::Result<()> {
+        let header = BatchHeader::parse(&bytes).expect("the batch was just built or checked");
+        let spans = RecordSpans::start(&bytes);
+        let batch = ValidatedBatch {
+            header,
+            bytes: bytes.into(),
+            log_append_time: None,
+            origin: Origin::Coordinator,
+        };
+        let appended = self.partition.append_batch(&batch.with_log_append_time(now), now);
+        let (appended, _) = appended.map_err(io::Error::other)?;
+        spans.finish("fire", &self.partition.name(), appended.base_offset);
+        self.offsets
+            .extend((appended.base_offset.get()..appended.end_offset.get()).map(Offset::new));
+        Ok(())
+    }
+}
+
+/// Reads about `bytes_max` of a target from `from` on. Returns those of the source's `records` that
+/// are there, each with its offset in the target, and the offset after what was read. Blocks.
+pub(super) fn search(
+    view: &LogView,
+    source: (&str, PartitionIndex),
+    records: &[Offset],
+    from: Offset,
+    mut bytes_max: usize,
+) -> io::Result<(Vec<FoundRecord>, Offset)> {
+    let mut missing: HashSet<Offset> = records.iter().copied().collect();
+    let mut fired = Vec::new();
+    let mut next = from.max(view.log_start);
+    while next < view.log_end && !missing.is_empty() && bytes_max > 0 {
+        let bytes = read_batches(view, next..view.log_end)?;
+        next = view.log_end;
+        bytes_max = bytes_max.saturating_sub(bytes.len());
+        for (_, batch) in whole_batches(&bytes)? {
+            next = batch.last_offset().plus(1);
+            if !batch.header().is_some_and(|header| may_be_fired(&header)) {
+                continue;
+            }
+            for_each_record(&batch, |header, record| {
+                if let Some(origin) = Provenance::of(record)
+                    && (origin.topic, origin.partition) == source
+                    && missing.remove(&origin.offset)
+                {
+                    let target_offset = record.offset(header);
+                    fired.push(FoundRecord { source_offset: origin.offset, target_offset });
+                }
+                Ok(())
+            })?;
+        }
+    }
+    Ok((fired, next))
 }

@@ -9,10 +9,10 @@ use highwater_broker_peers::router::{LeaderCallError, PartitionRef, Router, lead
 use highwater_broker_peers::{PeerError, PeerRequest};
 use highwater_log::schedule::firing_log::{Intent, Target};
 use highwater_metadata::MetadataStore;
+use highwater_observe::{info, warn};
 use highwater_types::{Offset, TopicPartition};
 
 use super::Schedules;
-use super::in_doubt::report_search;
 use super::messages::{
     AppendFirings, BeginFirings, FiringBatches, LeasedHold, ReleaseHolds, SearchFiring,
     SearchedFiring, partition_of,
@@ -162,4 +162,15 @@ impl TargetLeaders {
 fn flatten<T>(result: Result<(Option<String>, T), LeaderCallError>) -> Result<T, String> {
     let (error, value) = result.map_err(|error| error.to_string())?;
     error.map_or(Ok(value), Err)
+}
+
+/// Logs the result of a search. `log_start` is that of the target.
+fn report_search(source: &TopicPartition, intent: &Intent, found: usize, log_start: Offset) {
+    let Target { topic, partition, .. } = intent.target.clone();
+    let target = TopicPartition { topic, partition };
+    let records = intent.offsets.len();
+    if found < records && log_start > intent.search_from {
+        warn!(partition = %source, %target, "records were deleted from a target while a firing was in doubt; firing again what is not there");
+    }
+    info!(partition = %source, %target, records, found, "resolved an interrupted firing; the records that were not found stay pending");
 }

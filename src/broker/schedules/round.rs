@@ -6,12 +6,14 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use highwater_broker_partitions::partition::Partition;
-use highwater_config::ScheduleSettings;
+use highwater_broker_partitions::delivery_context::DeliveryContext;
+use highwater_broker_partitions::partition::{FiringToken, Partition, TopicPolicy};
+use highwater_config::{ScheduleSettings, TargetCodec};
 use highwater_env::BytePermit;
 use highwater_log::partition_of;
-use highwater_log::schedule::firing_log::{ROUND_RECORDS_MAX, Target};
+use highwater_log::schedule::firing_log::{Intent, ROUND_RECORDS_MAX, Target};
 use highwater_log::schedule::headers::{
     Instruction, PROVENANCE, is_copied, provenance_bytes, record_bytes,
 };
@@ -19,13 +21,15 @@ use highwater_log::schedule::reading::read_records;
 use highwater_log::schedule::{ScheduleIndex, Timer, TimerKey, target_hash};
 use highwater_observe::warn;
 use highwater_records::batch::BatchHeader;
+use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_records::compress::Compression;
 use highwater_records::record::{OwnedHeaders, Record};
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
 use super::Schedules;
 use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
-use super::firing::Firing;
+use super::messages::{self, FiringBatches};
 
 /// With [`ROUND_RECORDS_MAX`], this bounds a round's memory, and how long it holds a target's lock.
 const BYTES_MAX: usize = 1 << 20;
@@ -239,5 +243,86 @@ impl Round {
         let headers =
             record.headers.as_headers().iter().filter(|(key, _)| is_copied(key)).chain(provenance);
         batch.append_with_headers(now, record.key.as_deref(), record.value.as_deref(), headers);
+    }
+}
+
+/// The records of a round for one target partition, in order of due time.
+#[derive(Debug)]
+pub(super) struct Firing {
+    pub(super) intent: Intent,
+    pub(super) first_key: TimerKey,
+    /// The first record that a retry may send to another partition.
+    pub(super) first_rotated: Option<TimerKey>,
+    pub(super) policy: Arc<TopicPolicy>,
+    /// When each record could first have been fired.
+    ready_times: Vec<Timestamp>,
+    batches: Vec<BatchBuilder>,
+    /// Set by [`Self::begin`]. No leader accepts the default.
+    token: FiringToken,
+}
+
+impl Firing {
+    pub(super) fn new(target: Target, policy: Arc<TopicPolicy>, first_key: TimerKey) -> Self {
+        Self {
+            intent: Intent { target, search_from: Offset::ZERO, offsets: Vec::new() },
+            first_key,
+            first_rotated: None,
+            policy,
+            ready_times: Vec::new(),
+            batches: Vec::new(),
+            token: FiringToken::default(),
+        }
+    }
+
+    /// Adds the record at `offset`, and returns a batch that can take its `bytes`. A record that
+    /// was accepted is written even if the target's limit has been lowered since.
+    pub(super) fn add(
+        &mut self,
+        offset: Offset,
+        ready: Timestamp,
+        bytes: usize,
+    ) -> &mut BatchBuilder {
+        self.intent.offsets.push(offset);
+        self.ready_times.push(ready);
+        let rules = &self.policy.rules;
+        let bytes_max =
+            usize::try_from(rules.max_message_bytes.min(rules.segment_bytes)).unwrap_or(0);
+        if self.batches.last().is_none_or(|batch| batch.len() + bytes > bytes_max) {
+            let mut template = BatchTemplate::default();
+            if let TargetCodec::Fixed(codec) = rules.compression {
+                template.compression = Compression { codec, level: rules.compression_level };
+            }
+            self.batches.push(BatchBuilder::new(template));
+        }
+        self.batches.last_mut().expect("a batch was added above")
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.batches.iter().map(BatchBuilder::len).sum()
+    }
+
+    /// Takes what the target's leader has returned. Must precede the intent.
+    pub(super) fn begin(&mut self, token: FiringToken, log_end: Offset) {
+        self.token = token;
+        self.intent.search_from = log_end;
+    }
+
+    /// Builds the batches for the target's leader. Blocks.
+    pub(super) fn take_request(&mut self) -> io::Result<FiringBatches> {
+        let built =
+            std::mem::take(&mut self.batches).into_iter().map(|batch| Ok(batch.build()?.into()));
+        Ok(FiringBatches {
+            target: messages::partition_of(&self.intent.target),
+            token: self.token.clone(),
+            batches: built.collect::<io::Result<_>>()?,
+        })
+    }
+
+    pub(super) fn observe_lateness(&self, context: &DeliveryContext) {
+        let now = context.clock.wall();
+        for ready in &self.ready_times {
+            let late_ms = now.get().saturating_sub(ready.get()).max(0);
+            context.metrics.lateness.observe(Duration::from_millis(late_ms.unsigned_abs()));
+        }
     }
 }

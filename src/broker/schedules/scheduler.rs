@@ -26,10 +26,9 @@ use highwater_types::{LeaderEpoch, Offset};
 use super::Schedules;
 use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
-use super::firing::Firing;
 use super::leaders::{Resolved, Searched};
 use super::messages::{FiringBatches, LeasedHold, partition_of};
-use super::round::{Planner, Round};
+use super::round::{Firing, Planner, Round};
 use super::term::{Goal, IndexSource, Term};
 
 /// Due records wait for at most this many index queries.
