@@ -9,10 +9,9 @@ use highwater_env::{ByteBudget, Clock, Pool};
 use highwater_observe::{MetricKind, MetricSink};
 use highwater_types::Timestamp;
 
-use super::clock::ClockSteps;
+use super::process::ClockSteps;
 use super::{
-    client_metrics, dead_letters, groups, log_dirs, process, quotas, sasl, share_delivery,
-    share_groups, tls, topics, transactions,
+    client_metrics, groups, listeners, process, quotas, share_groups, storage, topics, transactions,
 };
 
 /// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
@@ -75,8 +74,8 @@ pub(crate) fn write(
     );
     held_offsets(out, session);
     topics::expose(out, session, &stats, &partitions);
-    log_dirs::expose(out, session);
-    super::tiering::expose(out, session);
+    storage::expose_log_dirs(out, session);
+    storage::expose_tiering(out, session);
     session.rack_bytes().write_to(out);
     if let Some(mirror) = session.mirror_metrics() {
         mirror.write_to(out, session.clock().monotonic());
@@ -87,17 +86,17 @@ pub(crate) fn write(
     let now = session.clock().wall();
     groups::expose(out, coordinator_stats.groups.as_ref(), now);
     if let Some(scrape) = &coordinator_stats.groups {
-        share_groups::expose(out, scrape);
+        share_groups::expose_lag(out, scrape);
     }
-    share_delivery::expose(out, session);
-    dead_letters::expose_dead_letters(out, session);
+    share_groups::expose_delivery(out, session);
+    share_groups::expose_dead_letters(out, session);
     transactions::expose(out, coordinator_stats.transactions.as_ref(), now);
     let help = "Idle transactional ids expired early because coordinator memory was nearly full.";
     out.counter("highwater_transactional_ids_evicted_total", help, stats.transactional_ids_evicted);
     state.clock_steps.expose(out, &**session.clock());
     quotas::expose(out, quota_stats);
-    sasl::expose(out, session.sasl_listeners());
-    tls::expose(out, session.tls_listeners(), now);
+    listeners::expose_sasl(out, session.sasl_listeners());
+    listeners::expose_tls(out, session.tls_listeners(), now);
     process::expose(out, state.started_at);
     client_metrics::expose(out, telemetry_stats);
 }

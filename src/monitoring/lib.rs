@@ -9,25 +9,20 @@
 #![deny(unsafe_code)]
 
 mod client_metrics;
-mod clock;
 pub mod connections;
 mod control;
-mod dead_letters;
 mod exposition;
 mod groups;
 pub mod hosts;
-mod log_dirs;
+mod listeners;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod process;
 mod quotas;
 pub mod routes;
-mod sasl;
 pub mod server;
-mod share_delivery;
 mod share_groups;
-mod tiering;
-mod tls;
+mod storage;
 mod topics;
 mod transactions;
 

@@ -1,11 +1,14 @@
-//! The start offsets and the lag of share groups. A value that is unknown has no series.
+//! The metrics of share groups: their start offsets and lag, deliveries and dead letters.
 
-use highwater_broker::{GroupScrape, ShareGroupLag, SharePartitionLag};
+use highwater_broker::session::Session;
+use highwater_broker::share::{AcknowledgeType, ShareGroupStats};
+use highwater_broker::{DeadLetterCounts, GroupScrape, ShareGroupLag, SharePartitionLag};
 use highwater_observe::{MetricKind, MetricSink};
 use highwater_types::lag::TotalLag;
 use highwater_types::{Offset, TopicPartition};
 
-pub(crate) fn expose(out: &mut dyn MetricSink, scrape: &GroupScrape) {
+/// A value that is unknown has no series.
+pub(crate) fn expose_lag(out: &mut dyn MetricSink, scrape: &GroupScrape) {
     let groups = &scrape.share_lags;
     let help = "Offset below which the share group has finished every record.";
     per_partition(out, "highwater_share_start_offset", help, groups, |entry| {
@@ -62,4 +65,74 @@ fn per_partition(
             );
         }
     }
+}
+
+/// Name, type, help and value.
+type Family = (&'static str, MetricKind, &'static str, fn(&ShareGroupStats) -> i64);
+
+const FAMILIES: [Family; 5] = [
+    ("highwater_share_sessions", MetricKind::Gauge, "Open share sessions.", |stats| {
+        stats.sessions as i64
+    }),
+    (
+        "highwater_share_records_in_flight",
+        MetricKind::Gauge,
+        "Records that members have acquired.",
+        |stats| stats.acquired_records,
+    ),
+    ("highwater_share_records_waiting", MetricKind::Gauge, "Records in back-off.", |stats| {
+        stats.waiting_records
+    }),
+    (
+        "highwater_share_redeliveries_total",
+        MetricKind::Counter,
+        "Records delivered with a delivery count above 1.",
+        |stats| stats.counts.redelivered,
+    ),
+    (
+        "highwater_share_lock_expirations_total",
+        MetricKind::Counter,
+        "Records whose acquisition lock expired.",
+        |stats| stats.counts.locks_expired,
+    ),
+];
+
+/// A group has series while it is in use on this broker.
+pub(crate) fn expose_delivery(out: &mut dyn MetricSink, session: &Session) {
+    let groups = session.share_group_stats(FAMILIES.len() + AcknowledgeType::ALL.len());
+    if groups.is_empty() {
+        return;
+    }
+    for (name, kind, help, value) in FAMILIES {
+        out.family(name, kind, help);
+        for stats in &groups {
+            out.sample(&[("consumergroup", &stats.group)], value(stats));
+        }
+    }
+    let name = "highwater_share_acknowledgements_total";
+    out.family(name, MetricKind::Counter, "Records acknowledged, by type.");
+    for stats in &groups {
+        for (kind, count) in AcknowledgeType::ALL.into_iter().zip(stats.counts.acknowledged) {
+            out.sample(&[("consumergroup", &stats.group), ("type", &kind.name())], count);
+        }
+    }
+}
+
+/// A group appears with its first dead letter.
+pub(crate) fn expose_dead_letters(out: &mut dyn MetricSink, session: &Session) {
+    let groups = session.dead_letter_counts();
+    let mut family = |name: &str, kind, help: &str, value: fn(&DeadLetterCounts) -> u64| {
+        out.family(name, kind, help);
+        for (group, counts) in &groups {
+            out.sample(&[("consumergroup", group)], value(counts));
+        }
+    };
+    let name = "highwater_share_dead_letters_total";
+    family(name, MetricKind::Counter, "Dead letters written.", |counts| counts.written);
+    let name = "highwater_share_dead_letters_waiting";
+    let help = "Records whose dead letters have not been written yet.";
+    family(name, MetricKind::Gauge, help, |counts| counts.waiting);
+    let name = "highwater_share_dead_letter_failures_total";
+    let help = "Failed attempts to write dead letters; each is retried.";
+    family(name, MetricKind::Counter, help, |counts| counts.failures);
 }

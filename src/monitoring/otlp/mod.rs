@@ -8,7 +8,6 @@ mod proto;
 mod settings;
 #[cfg(test)]
 mod tests;
-mod tls_files;
 
 use std::io::{self, Write};
 use std::sync::Arc;

@@ -4,13 +4,15 @@
 //! causes a warning. Warnings do not quote values, because headers and URLs may hold secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
+use highwater_config::read_text_file;
 use highwater_observe::spans::Sampler;
+use highwater_security::Lookup;
 use highwater_security::http_client::Endpoint;
+use highwater_security::tls::ClientTls;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-
-use super::tls_files::{TlsFile, TlsFiles};
 
 #[derive(Debug)]
 pub struct OtlpSettings {
@@ -219,4 +221,61 @@ fn percent_decoded(text: &str) -> Option<String> {
         bytes.extend_from_slice(rest.as_bytes());
     }
     String::from_utf8(bytes).ok()
+}
+
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// Each option of the exporter, with Kafka's setting that takes the contents of its file.
+const OPTIONS: [(&str, &str); 3] = [
+    ("CERTIFICATE", "ssl.truststore.certificates"),
+    ("CLIENT_CERTIFICATE", "ssl.keystore.certificate.chain"),
+    ("CLIENT_KEY", "ssl.keystore.key"),
+];
+
+/// A variable that may name a file.
+struct TlsFile {
+    variable: String,
+    path: Option<String>,
+}
+
+/// The variables that name the PEM files for the collector of one signal, by Kafka's setting.
+struct TlsFiles(BTreeMap<&'static str, TlsFile>);
+
+struct LoadedFiles<'a> {
+    files: &'a TlsFiles,
+    /// By Kafka's setting.
+    contents: BTreeMap<&'static str, String>,
+}
+
+impl TlsFiles {
+    fn from_options(mut file_of: impl FnMut(&str) -> TlsFile) -> Self {
+        Self(OPTIONS.map(|(option, setting)| (setting, file_of(option))).into())
+    }
+
+    fn variables_set(&self) -> impl Iterator<Item = &String> {
+        self.0.values().filter(|file| file.path.is_some()).map(|file| &file.variable)
+    }
+
+    /// Returns `None` if neither the files nor the system have CA certificates. Blocks.
+    fn load(&self) -> Result<Option<ClientTls>, String> {
+        let mut contents = BTreeMap::new();
+        for (setting, file) in &self.0 {
+            let Some(path) = &file.path else { continue };
+            let text = read_text_file(Path::new(path), FILE_BYTES_MAX)
+                .map_err(|cause| format!("{}: {cause}", file.variable))?;
+            contents.insert(*setting, text);
+        }
+        let loaded = LoadedFiles { files: self, contents };
+        ClientTls::for_http(&loaded).map_err(|error| error.to_string())
+    }
+}
+
+impl Lookup for LoadedFiles<'_> {
+    fn text(&self, name: &str) -> Option<String> {
+        self.contents.get(name).cloned()
+    }
+
+    fn key(&self, name: &str) -> String {
+        self.files.0.get(name).map_or(name, |file| &file.variable).to_owned()
+    }
 }

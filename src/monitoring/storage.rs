@@ -1,10 +1,11 @@
-//! The space on the volumes of the log directories, their write-ahead journals and their backups.
+//! The metrics of storage: the space on the volumes of the log directories, their write-ahead
+//! journals and their backups, and tiered storage.
 
 use highwater_broker::session::{Session, SpaceReport};
 use highwater_observe::{MetricKind, MetricSink};
 
 /// Blocks on the file system.
-pub(crate) fn expose(out: &mut dyn MetricSink, session: &Session) {
+pub(crate) fn expose_log_dirs(out: &mut dyn MetricSink, session: &Session) {
     journals(out, session);
     if let Some(time) = session.newest_backup() {
         out.gauge(
@@ -78,5 +79,25 @@ fn journals(out: &mut dyn MetricSink, session: &Session) {
         "highwater_journal_checkpoint_seconds_total",
         "Duration of the checkpoints of the write-ahead journals, during which commits continue.",
         stats.iter().map(|journal| journal.checkpoint_time.as_secs_f64()).sum::<f64>(),
+    );
+}
+
+pub(crate) fn expose_tiering(out: &mut dyn MetricSink, session: &Session) {
+    let stats = session.tiering_stats();
+    stats.store.write_to(out);
+    out.gauge(
+        "highwater_store_superseded",
+        "1 if a copy of the log directory has taken over the object store, so that this broker only reads it.",
+        stats.is_superseded,
+    );
+    out.gauge(
+        "highwater_tier_remote_bytes",
+        "Size of the segments that are only in the object store.",
+        stats.remote_bytes,
+    );
+    out.gauge(
+        "highwater_tier_untiered_bytes",
+        "Size of the sealed segments of tiered topics that have not been uploaded.",
+        stats.untiered_bytes,
     );
 }
