@@ -7,7 +7,6 @@
 mod blueprint;
 mod cache_directory;
 pub mod cluster;
-mod directories;
 mod embedded;
 mod gateway;
 mod hosted;

@@ -3,9 +3,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "the page and the sources are repository files")]
 
-mod share_group;
-mod telemetry;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -15,17 +12,29 @@ use bytes::{BufMut, BytesMut};
 use highwater_config::{Sources, load};
 use highwater_env::Env;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
+use highwater_types::TopicId;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    AlterClientQuotasRequest, CreateTopicsRequest, FindCoordinatorRequest, GroupId,
-    OffsetCommitRequest, ProduceRequest, RequestHeader, TopicName,
+use kafka_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic,
 };
-use kafka_protocol::protocol::{Encodable, Request, StrBytes};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, CreateTopicsRequest,
+    FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+    GroupId, IncrementalAlterConfigsRequest, OffsetCommitRequest, ProduceRequest,
+    PushTelemetryRequest, RequestHeader, ShareFetchRequest, TopicName,
+};
+use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -136,8 +145,8 @@ async fn scrape_active_broker() -> String {
     let mut stream = TcpStream::connect(running.addresses()[0]).await.unwrap();
     produce_and_commit(&mut stream).await;
     let topic_id = running.broker().metadata.image().topic("orders").unwrap().id;
-    share_group::reject_a_record(&mut stream, topic_id).await;
-    telemetry::push_a_metric(&mut stream).await;
+    reject_a_record(&mut stream, topic_id).await;
+    push_a_metric(&mut stream).await;
     let mut page = String::new();
     // The dead letter is counted just after the rejection has been confirmed.
     for _ in 0..SCRAPES_MAX {
@@ -272,4 +281,61 @@ fn render(families: &BTreeMap<String, Family>) -> String {
         }
     }
     page
+}
+
+const GROUP_RESOURCE: i8 = 32;
+const REJECT: i8 = 3;
+
+/// Gives the share metrics their samples: a group rejects the first record of `orders`.
+async fn reject_a_record(stream: &mut TcpStream, topic_id: TopicId) {
+    let config = AlterableConfig::default().with_name("errors.deadletterqueue.topic.name".into());
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(GROUP_RESOURCE)
+        .with_resource_name("workers".into())
+        .with_configs(vec![config.with_value(Some("dlq.orders".into()))]);
+    call(stream, 1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
+
+    let topic = AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(TopicName("orders".into()))
+        .with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()]);
+    let reset = AlterShareGroupOffsetsRequest::default().with_group_id(GroupId("workers".into()));
+    call(stream, 0, reset.with_topics(vec![topic])).await;
+
+    let reject = AcknowledgementBatch::default().with_acknowledge_types(vec![REJECT]);
+    for (epoch, acknowledgements) in [(0, Vec::new()), (1, vec![reject])] {
+        let partition = FetchPartition::default().with_acknowledgement_batches(acknowledgements);
+        let topic =
+            FetchTopic::default().with_topic_id(uuid::Uuid::from_bytes(topic_id.to_bytes()));
+        let fetch = ShareFetchRequest::default()
+            .with_group_id(Some(GroupId("workers".into())))
+            .with_member_id(Some("a".into()))
+            .with_share_session_epoch(epoch)
+            .with_max_records(1)
+            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        call(stream, 1, fetch).await;
+    }
+}
+
+const CLIENT_METRICS_RESOURCE: i8 = 16;
+/// The correlation id and the tagged fields.
+const RESPONSE_HEADER_BYTES: usize = 5;
+
+/// Gives the metrics of clients their samples.
+async fn push_a_metric(stream: &mut TcpStream) {
+    let prefix = "org.apache.kafka.producer.connection.creation.total";
+    let config = AlterableConfig::default().with_name("metrics".into());
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(CLIENT_METRICS_RESOURCE)
+        .with_resource_name("example".into())
+        .with_configs(vec![config.with_value(Some(prefix.into()))]);
+    call(stream, 1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await;
+
+    let response = call(stream, 0, GetTelemetrySubscriptionsRequest::default()).await;
+    let mut body = &response[RESPONSE_HEADER_BYTES..];
+    let assigned = GetTelemetrySubscriptionsResponse::decode(&mut body, 0).unwrap();
+    let payload = include_bytes!("../../tests/golden/telemetry/librdkafka-2.16.otlp");
+    let push = PushTelemetryRequest::default()
+        .with_client_instance_id(assigned.client_instance_id)
+        .with_subscription_id(assigned.subscription_id);
+    call(stream, 0, push.with_metrics(payload[..].into())).await;
 }

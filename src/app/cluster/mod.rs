@@ -1,10 +1,9 @@
 //! Starts a broker of a cluster (`docs/internals/decisions/27-cluster.md`): it takes a node id,
 //! reads the shared metadata, and then starts as a single node does on an empty directory.
 //!
-//! - `services` checks etcd and the store, and `in_memory` has those of a test cluster.
+//! - `services` checks etcd and the store, and has those of a test cluster.
 //! - `metadata` creates the cluster, or converts it from the format of a migration.
 
-mod in_memory;
 mod metadata;
 mod services;
 
@@ -27,9 +26,8 @@ use highwater_storage::OpenDirectoryError;
 use highwater_storage::remote::wal::WalId;
 use highwater_storage::remote::{RemoteStorage, Store};
 
-pub use self::in_memory::{InMemoryLink, InMemoryServices};
 pub(crate) use self::services::JoinError;
-pub use self::services::{Network, Services};
+pub use self::services::{InMemoryLink, InMemoryServices, Network, Services};
 use super::cache_directory::CacheDirectory;
 use super::{Running, StartArgs, StartError};
 

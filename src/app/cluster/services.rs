@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_broker::peers::Detour;
 use highwater_config::{BrokerSettings, ETCD, STORE, WAL_STORE};
-use highwater_env::{Clock, Mistake, Random, SystemClock};
-use highwater_metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
+use highwater_env::{Clock, Mistake, Random, Shutdown, SystemClock};
+use highwater_metadata::etcd::{
+    ClusterState, Etcd, EtcdError, MemoryEtcd, MetadataRoot, Stored, View,
+};
 use highwater_metadata::transitions::wal_of;
 use highwater_storage::remote::wal::{Cut, Entry};
-use highwater_storage::remote::{Marker, Store, StoreError, check, find_other_owner, wal};
-
-use super::in_memory::InMemoryLink;
+use highwater_storage::remote::{
+    Marker, MemoryStore, Store, StoreError, check, find_other_owner, wal,
+};
 
 /// Responses of S3 to wrong settings, which the client reports as it does an outage.
 const CONFIG_ERROR_CODES: [&str; 6] = [
@@ -275,4 +278,58 @@ impl Services {
 
 fn is_new(state: &ClusterState) -> bool {
     matches!(state.metadata, MetadataRoot::Summary { summary: None, .. })
+}
+
+/// Further objects go to files.
+const STORE_MEMORY_BYTES: usize = 32 << 20;
+
+/// The etcd and the object store of a test cluster, which its brokers reach without a socket. Its
+/// clones share the keys and the objects.
+#[derive(Clone, Debug)]
+pub struct InMemoryServices {
+    etcd: MemoryEtcd,
+    store: MemoryStore,
+}
+
+/// The connection of one run of a broker to its [`InMemoryServices`].
+#[derive(Clone, Debug)]
+pub struct InMemoryLink {
+    services: InMemoryServices,
+    cut: Shutdown,
+}
+
+impl InMemoryServices {
+    /// What makes a broker a member of such a cluster.
+    pub const SETTINGS: [(&str, &str); 4] = [
+        ("highwater.store", "memory://"),
+        ("highwater.etcd", "http://memory:0"),
+        // No lease expires with time, but this is also how long a broker waits for etcd.
+        ("highwater.etcd.lease.ms", "600000"),
+        ("highwater.cluster.listen", "127.0.0.1:0"),
+    ];
+
+    /// `directory` takes the objects that do not fit into memory.
+    pub fn new(directory: PathBuf) -> Self {
+        Self { etcd: MemoryEtcd::default(), store: MemoryStore::new(STORE_MEMORY_BYTES, directory) }
+    }
+
+    pub fn link(&self) -> InMemoryLink {
+        InMemoryLink { services: self.clone(), cut: Shutdown::default() }
+    }
+
+    /// Lets the other brokers take over from those whose links are cut.
+    pub fn expire_leases(&self) {
+        self.etcd.expire_leases();
+    }
+}
+
+impl InMemoryLink {
+    /// For good. The other brokers do not notice it until the lease has expired.
+    pub fn cut(&self) {
+        self.cut.request();
+    }
+
+    pub fn is_cut(&self) -> bool {
+        self.cut.is_requested()
+    }
 }
