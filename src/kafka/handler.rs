@@ -45,7 +45,6 @@ impl From<BytesMut> for Response {
 }
 
 impl Response {
-    /// The length of the body in bytes.
     pub fn len(&self) -> usize {
         self.parts.iter().map(ResponsePart::len).sum()
     }
@@ -70,17 +69,14 @@ impl Response {
     }
 }
 
-/// A contiguous part of a response body.
 #[derive(Debug)]
 pub enum ResponsePart {
-    /// Encoded fields.
     Inline(BytesMut),
     /// Record batches that are sent directly from a log.
     Records(Slice),
 }
 
 impl ResponsePart {
-    /// The length of the part in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Inline(bytes) => bytes.len(),
@@ -104,7 +100,6 @@ pub type Effect = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 /// The result of a handler. Except for `Serial`, the effect on the broker has already happened, so
 /// the connection starts the next request even if the response is pending.
 pub enum Outcome {
-    /// The response is complete.
     Ready(Response),
     /// The effect has happened, and the response is pending (on durability or a long poll).
     Later(Pending),

@@ -22,7 +22,6 @@ const SCRAPE_RESPONSES_MAX: usize = 2;
 /// longest.
 const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The connections of one port.
 #[derive(Debug)]
 pub struct Connections {
     connections_max: usize,
@@ -49,11 +48,9 @@ struct Entry {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// No scrape is in progress.
     Idle,
     /// A scrape is waiting for a permit, or its response is being built.
     Scraping,
-    /// A scrape response is being sent.
     Sending,
 }
 
@@ -67,7 +64,6 @@ pub struct Peer {
     pub close: Shutdown,
 }
 
-/// A permit to hold one scrape response.
 #[derive(Debug)]
 pub(crate) struct ScrapePermit {
     peer: Peer,
@@ -133,7 +129,6 @@ impl Table {
 }
 
 impl Peer {
-    /// Records that a request has arrived.
     pub fn touch(&self) {
         let mut table = self.connections.table.lock();
         if let Some(activity) = table.by_id.get(&self.id).map(|entry| entry.activity) {

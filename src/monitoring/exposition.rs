@@ -17,7 +17,6 @@ use super::{
 /// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state that lasts from one scrape to the next.
 #[derive(Debug)]
 pub(crate) struct ScrapeState {
     started_at: Timestamp,
@@ -141,7 +140,6 @@ fn memory_pools(out: &mut dyn MetricSink, session: &Session) {
     per_pool("highwater_memory_pool_waiters", "Requests waiting for memory.", ByteBudget::waiters);
 }
 
-/// The effects of the memory limit on producer state.
 fn producer_state(out: &mut dyn MetricSink, stats: &BrokerStats) {
     out.counter(
         "highwater_producers_evicted_total",

@@ -54,7 +54,6 @@ fn shards(out: &mut dyn MetricSink, lags: &GroupLags) {
     out.sample(&[("state", &"failed")], lags.shards_failed);
 }
 
-/// Group counts by protocol and state.
 fn counts(out: &mut dyn MetricSink, scrape: &GroupScrape) {
     let count = |group_type: &str, state: Option<&str>| -> usize {
         let is_counted =
@@ -157,7 +156,6 @@ fn age_seconds(entry: &PartitionLag, now: Timestamp) -> Option<f64> {
 /// A sum over committed offsets. `None` contributes nothing.
 type SumGauge = (&'static str, &'static str, fn(&PartitionLag) -> Option<i64>);
 
-/// Sums over the partitions of each topic.
 fn sums(out: &mut dyn MetricSink, groups: &[GroupLag]) {
     let gauges: [SumGauge; 2] = [
         (

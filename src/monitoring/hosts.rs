@@ -53,7 +53,6 @@ pub fn is_from_browser(headers: &HeaderMap) -> bool {
         || headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode")
 }
 
-/// The message for a request that [`AllowedHosts::allow`] has rejected.
 pub fn refusal(port: &str) -> String {
     format!("{port} is not served under this host name; see {ALLOWED_HOSTS}")
 }

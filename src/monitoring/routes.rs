@@ -80,7 +80,6 @@ pub fn anonymously(routes: Router, sessions: SessionFactory) -> Router {
     ))
 }
 
-/// Responds with all metrics in the Prometheus text format.
 async fn metrics(
     Extension(session): Extension<Session>,
     Extension(peer): Extension<Peer>,

@@ -27,10 +27,8 @@ use super::routes;
 /// The name under which users select the events of this module.
 const LOG_TARGET: &str = "highwater::gateway::server";
 
-/// The length of the accept queue.
 const BACKLOG: u32 = 128;
 
-/// Limits on what clients can use.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     /// The maximum number of connections. A further one closes the connection that has been idle
@@ -65,7 +63,6 @@ const HEADER_BYTES_MAX: usize = 8 * 1024;
 /// The backoff after `accept` fails, typically for lack of file descriptors or memory.
 const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A running HTTP server.
 #[derive(Debug)]
 pub struct Gateway {
     address: SocketAddr,

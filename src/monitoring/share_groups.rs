@@ -67,7 +67,6 @@ fn per_partition(
     }
 }
 
-/// Name, type, help and value.
 type Family = (&'static str, MetricKind, &'static str, fn(&ShareGroupStats) -> i64);
 
 const FAMILIES: [Family; 5] = [

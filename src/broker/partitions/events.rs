@@ -18,7 +18,6 @@ const IDLE_CHECK_INTERVAL_MS: i64 = 10_000;
 /// deletions shares one rewrite. A new topic of the same name does not wait for it.
 const PURGE_DELAY_MS: i64 = 500;
 
-/// The listener of all partitions.
 #[derive(Debug)]
 pub struct PartitionEventHandler {
     pub scheduler: Arc<Scheduler>,
@@ -88,7 +87,6 @@ impl PartitionEventHandler {
     }
 }
 
-/// The listener of one log directory.
 #[derive(Debug)]
 pub struct DirectoryEventHandler {
     pub scheduler: Arc<Scheduler>,

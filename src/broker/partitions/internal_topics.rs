@@ -5,10 +5,8 @@ pub use highwater_coordinator::transactions::GATEWAY_TRANSACTIONS;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
 use highwater_types::TopicName;
 
-/// The topic that stores groups and committed offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
-/// The topic that stores the state of transactional ids.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";

@@ -80,7 +80,6 @@ pub struct Moves {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreFailure {
-    /// Disk space or file descriptors are exhausted.
     Exhausted,
     Other,
 }

@@ -63,7 +63,6 @@ pub enum Job {
     RemoveExpiredTokens(Arc<TokenStore>),
 }
 
-/// Jobs ordered by due time.
 #[derive(Debug)]
 pub struct Scheduler {
     clock: Arc<dyn Clock>,

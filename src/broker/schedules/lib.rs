@@ -68,7 +68,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The indexes keep at most this fraction of the process's descriptors.
 const DESCRIPTOR_FRACTION: usize = 16;
 
-/// The schedulers of all partitions.
 #[derive(Debug)]
 pub struct Schedules {
     env: Env,
@@ -110,7 +109,6 @@ enum SourceLog {
     Absent,
 }
 
-/// Why a log cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 enum UnusableLog {
     #[error("the partition does not exist")]

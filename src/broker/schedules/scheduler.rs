@@ -40,7 +40,6 @@ pub(super) enum Next {
     Again,
     BeginCheckpoint(Box<CheckpointWork>),
     AwaitCheckpoint,
-    /// Sync the schedule partition.
     Sync,
     Fire(Round),
     /// These intents are in doubt.

@@ -46,7 +46,6 @@ impl PeerRequest for FindTargetsInDoubt {
 }
 
 impl Schedules {
-    /// Ends the unclaimed hold of `partition` as soon as that is safe.
     pub(super) fn add_unclaimed(self: &Arc<Self>, partition: Weak<Partition>) {
         let mut added = self.unclaimed.lock();
         if added.is_none() {

@@ -46,7 +46,6 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     Ok(blocking::later_message(request.session, request.version, bytes, move |_| page.build(&body)))
 }
 
-/// The first partition of a page.
 struct PageStart<'a> {
     topic: &'a str,
     partition: usize,

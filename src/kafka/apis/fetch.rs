@@ -173,7 +173,6 @@ fn session_error_response(version: i16, error: SessionError) -> Response {
     FetchResponse::new(version, head, 0, 0).finish()
 }
 
-/// Encodes the fetch results.
 struct Responder {
     version: i16,
     reader: Reader,

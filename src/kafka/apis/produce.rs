@@ -217,7 +217,6 @@ fn topics(
     })
 }
 
-/// Encodes the append results.
 struct Responder<'a> {
     request: &'a RequestContext,
     acks: i16,

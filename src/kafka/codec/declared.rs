@@ -16,7 +16,6 @@ pub(crate) fn encode(message: &impl Wire, version: i16) -> Response {
     Response::from(BytesMut::from(bytes::Bytes::from(wire::encode(message, version))))
 }
 
-/// A declared struct as an element of a response's list.
 pub(crate) struct Declared<M>(pub(crate) M);
 
 impl<M: Wire> Element for Declared<M> {

@@ -15,10 +15,8 @@ const FLEXIBLE_FROM: i16 = 12;
 /// The first version with leader endpoints.
 const LEADER_ENDPOINTS_FROM: i16 = 16;
 
-/// The top-level fields of a Fetch response.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchHead {
-    /// `throttle_time_ms`.
     pub throttle_ms: i32,
     /// The top-level error (since version 7). A response with an error has no topics.
     pub error: ErrorCode,
@@ -48,7 +46,6 @@ pub struct FetchPartition<'a> {
 }
 
 impl FetchPartition<'_> {
-    /// Returns the fields for a partition error.
     pub const fn failed(index: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             index,
@@ -96,7 +93,6 @@ impl FetchResponse {
         }
     }
 
-    /// Starts a topic with `partitions` partitions.
     pub fn topic(&mut self, topic: TopicRef<'_>, partitions: usize) {
         self.progress.topic(&mut self.writer, topic, partitions);
     }

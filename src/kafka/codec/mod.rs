@@ -33,7 +33,6 @@ pub fn encode<M: Encodable>(message: &M, version: i16) -> Result<Response, Disco
     Ok(Response::from(buffer))
 }
 
-/// An element of a list in a response.
 pub trait Element {
     /// Appends the element, encoded in `version`.
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect>;
@@ -115,12 +114,10 @@ pub fn encode_around<M: Encodable, E: Element>(
     Ok(Response::from(buffer))
 }
 
-/// Encodes `message` as a handler's immediate outcome.
 pub fn respond<M: Encodable>(message: &M, version: i16) -> Outcome {
     encode(message, version).into()
 }
 
-/// Copies `text` into a protocol string.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -143,7 +140,6 @@ pub fn id_from_wire(id: uuid::Uuid) -> Uuid {
     Uuid::from_bytes(id.into_bytes())
 }
 
-/// Parses an isolation level. Returns `None` if it is unknown.
 pub fn isolation(level: i8) -> Option<Isolation> {
     match level {
         0 => Some(Isolation::ReadUncommitted),

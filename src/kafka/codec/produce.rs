@@ -32,7 +32,6 @@ pub struct ProduceRequest {
     pub timeout_ms: i32,
     /// The number of topics with at least one partition.
     pub topics: usize,
-    /// The total number of partitions.
     pub partitions: usize,
 }
 
@@ -173,7 +172,6 @@ pub struct PartitionResponse<'a> {
 }
 
 impl PartitionResponse<'_> {
-    /// Returns the response for a partition error without details.
     pub const fn failed(index: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             index,
@@ -200,12 +198,10 @@ impl ProduceResponse {
         Self { writer, version, progress: ResponseCursor::new(topics) }
     }
 
-    /// Starts a topic with `partitions` partitions.
     pub fn topic(&mut self, topic: TopicRef<'_>, partitions: usize) {
         self.progress.topic(&mut self.writer, topic, partitions);
     }
 
-    /// Adds the next partition of the topic.
     pub fn partition(&mut self, response: &PartitionResponse<'_>) {
         let writer = &mut self.writer;
         writer.int32(response.index.get());

@@ -42,7 +42,6 @@ const BUDGET_BYTES_PER_SLOT: usize = 512 * 1024;
 /// How long a connection is safe from being closed to free its slot.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Authenticates the connections of all secured listeners.
 #[derive(Debug)]
 pub struct Authenticator {
     /// In the order of the `listeners` setting.
@@ -152,7 +151,6 @@ impl Authenticator {
 }
 
 impl Unauthenticated {
-    /// Authenticates the client and frees the slot.
     pub async fn authenticate(
         self,
         socket: TcpStream,

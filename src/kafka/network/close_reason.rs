@@ -12,7 +12,6 @@ use super::sasl::LoginError;
 use crate::api_table::Api;
 use crate::handler::Disconnect;
 
-/// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
     #[error("closed by the client")]
@@ -23,7 +22,6 @@ pub(crate) enum CloseReason {
     Idle,
     #[error("the broker is shutting down")]
     Shutdown,
-    /// The input is not a valid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
     /// A request is invalid, or its failure is signalled by closing the connection.
@@ -31,13 +29,10 @@ pub(crate) enum CloseReason {
     Request(Option<&'static Api>, Disconnect),
     #[error("a request handler panicked: {0}")]
     Panic(String),
-    /// Waiting for memory for the next request timed out.
     #[error("timed out waiting for memory for a request (highwater.memory.bytes)")]
     Memory,
-    /// A partial frame held memory that others were waiting for.
     #[error("a request arrived too slowly while others waited for memory (highwater.memory.bytes)")]
     SlowSender,
-    /// An unread response held memory that others were waiting for.
     #[error(
         "a response was read too slowly while others waited for memory (highwater.memory.bytes)"
     )]

@@ -158,7 +158,6 @@ impl Connection {
         }
     }
 
-    /// Serves the client until the connection closes.
     pub async fn run(mut self) -> CloseReason {
         poll_fn(|cx| {
             // A panic closes only this connection, and any inconsistent state is dropped with it.
@@ -365,7 +364,6 @@ impl Connection {
         self.poll_idle(cx)
     }
 
-    /// Reads the available bytes.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, CloseReason>> {
         if self.budget.is_exhausted() && self.pending_permit.is_none() {
             self.frames.shrink(&self.budget);

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 /// Ordered by increasing urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ShutdownMode {
-    /// Keep running.
     Running,
     /// Complete the in-flight requests, then close.
     Drain,

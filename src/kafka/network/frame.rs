@@ -40,12 +40,10 @@ const LENGTH_BYTES: usize = 4;
 /// An invalid frame, which closes the connection.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// The length is negative or above `socket.request.max.bytes`.
     #[error(
         "a request of {length} bytes is outside the limit of {limit} (socket.request.max.bytes)"
     )]
     Length { length: i32, limit: usize },
-    /// The frame could never fit in the memory budget.
     #[error(
         "a request of {length} bytes exceeds the {limit} that the memory budget allows (highwater.memory.bytes)"
     )]
@@ -89,7 +87,6 @@ pub struct FrameLimits {
 }
 
 impl FrameReader {
-    /// Creates a reader without a buffer.
     pub fn new(limits: FrameLimits) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -195,12 +192,10 @@ impl FrameReader {
         self.was_filled
     }
 
-    /// True while the reader holds no memory.
     pub fn is_released(&self) -> bool {
         self.capacity == 0
     }
 
-    /// Releases the buffer if it is empty.
     pub fn release(&mut self) {
         if self.buffer.is_empty() {
             self.capacity = 0;

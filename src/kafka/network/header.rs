@@ -17,7 +17,6 @@ pub struct RequestHead {
 }
 
 impl RequestHead {
-    /// The encoded size.
     const LEN: usize = 8;
 
     /// No header tag is defined. The limit bounds the time that an async thread spends skipping
@@ -47,7 +46,6 @@ impl RequestHead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHead {
     pub correlation_id: i32,
-    /// True if the header has a tag section.
     pub tagged: bool,
 }
 

@@ -16,7 +16,6 @@ use tokio::task::unconstrained;
 /// The idle time after which a connection releases its buffers.
 const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
 
-/// What a connection is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitingFor {
     NextRequest,
@@ -31,9 +30,7 @@ pub enum WaitingFor {
 pub enum IdleAction {
     /// Check that enough bytes were transferred since the last check.
     CheckProgress,
-    /// Release the buffers.
     Release,
-    /// Close the connection.
     Close,
 }
 
@@ -42,7 +39,6 @@ pub struct IdleTimer {
     timer: Pin<Box<Sleep>>,
     /// There was a read or write since the timer was set.
     active: bool,
-    /// The buffers have been released.
     is_released: bool,
     release_delay: Duration,
     /// The additional idle time after which the connection is closed; `None` for never.

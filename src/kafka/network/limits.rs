@@ -48,17 +48,14 @@ struct ConnectionCounts {
 /// Why new connections must wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitReached {
-    /// `max.connections` is reached.
     #[error(
         "connection limit reached with {open} open (max.connections); new connections wait in the backlog"
     )]
     Setting { open: usize },
-    /// The remaining file descriptors are reserved for files.
     #[error(
         "connection limit reached with {open} open, half of the open file limit (ulimit -n); new connections wait in the backlog"
     )]
     Descriptors { open: usize },
-    /// The memory budget allows no more.
     #[error(
         "connection limit reached with {open} open, one for each 32 KiB of highwater.memory.bytes; new connections wait in the backlog"
     )]

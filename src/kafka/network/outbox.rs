@@ -41,7 +41,6 @@ pub struct Outbox {
     chunks: VecDeque<Chunk>,
     /// The small pieces after the last chunk.
     small: BytesMut,
-    /// The total unsent bytes.
     len: usize,
     /// The unsent bytes in owned memory that no permit covers.
     unaccounted_len: usize,
@@ -76,7 +75,6 @@ impl Outbox {
         }
     }
 
-    /// Returns the total unsent bytes.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -86,7 +84,6 @@ impl Outbox {
         self.unaccounted_len
     }
 
-    /// True if an unsent response holds a permit.
     pub fn holds_permit(&self) -> bool {
         self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, Some(_))))
     }
@@ -163,7 +160,6 @@ impl Outbox {
         stream.poll_flush(cx)
     }
 
-    /// Frees the reused buffer if it is empty.
     pub fn release(&mut self) {
         if self.small.is_empty() {
             self.small = BytesMut::new();

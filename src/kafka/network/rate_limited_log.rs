@@ -23,27 +23,20 @@ const ENTRIES_MAX: usize = 1024;
 pub enum Cause {
     /// A frame exceeded the size limit.
     Length,
-    /// The client sent a TLS handshake.
     Tls,
-    /// The TLS handshake failed in this way.
     Handshake(FailureKind),
-    /// SASL failed in this way.
     Login(LoginErrorKind),
     /// The client did not authenticate in time.
     Unauthenticated,
-    /// The client sent an HTTP request.
     Http,
     /// A request with this API key was invalid; −1 if the key is unknown.
     Request(i16),
     /// A response could not be completed.
     Io,
-    /// A handler panicked, which is a bug.
     Panic,
-    /// The address has too many connections.
     PerIpLimit,
     /// The connection waited too long for memory, or held it for too long.
     Memory,
-    /// The broker's connection limit is reached.
     ConnectionLimit,
     /// The system is out of file descriptors or memory.
     AcceptFailed,
@@ -67,7 +60,6 @@ impl RateLimitedLog {
         Self { clock, entries: DashMap::new() }
     }
 
-    /// Logs why the connection of `peer` is being closed.
     pub fn closed(&self, peer: SocketAddr, cause: Cause, reason: &dyn std::fmt::Display) {
         match self.admit(peer.ip(), cause) {
             Some(suppressed) if cause == Cause::Panic => {
@@ -79,7 +71,6 @@ impl RateLimitedLog {
         }
     }
 
-    /// Logs why new connections are not being accepted.
     pub fn not_accepting(&self, cause: Cause, reason: &dyn std::fmt::Display) {
         const ANY_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
         match self.admit(ANY_ADDRESS, cause) {

@@ -49,7 +49,6 @@ pub struct ResponseQueue {
     /// Covers what that exceeds [`UNCOUNTED_BYTES_MAX`] by.
     borrowed: BytePermit,
     pool: Arc<ByteBudget>,
-    /// The number of long polls in `waiting`.
     long_polls: usize,
     /// The total size of the ready responses in `waiting`.
     ready_bytes: usize,
@@ -89,7 +88,6 @@ enum QueuedResponse {
 pub enum Progress {
     /// Progress was made, so more requests may be started.
     Some,
-    /// Everything is still pending.
     None,
     /// The connection must close once the outbox is empty.
     Close(CloseReason),
@@ -111,7 +109,6 @@ impl ResponseQueue {
         }
     }
 
-    /// True if another request may be started.
     pub fn has_capacity(&self) -> bool {
         self.effect.is_none()
             && self.end.is_none()
@@ -121,17 +118,14 @@ impl ResponseQueue {
             && self.ready_bytes < READY_BYTES_MAX
     }
 
-    /// True if nothing is pending.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.effect.is_none() && self.end.is_none()
     }
 
-    /// True if the next response is that of a delayed fetch.
     pub fn is_long_poll(&self) -> bool {
         self.waiting.front().is_some_and(|waiting| waiting.request.is_long_poll())
     }
 
-    /// True if the next response is that of a command of the mirror.
     pub fn is_mirror_command(&self) -> bool {
         let api = self.waiting.front().and_then(|waiting| waiting.request.api);
         api.is_some_and(|api| api.key == highwater_broker::mirror::MirrorRequest::API_KEY)
@@ -159,7 +153,6 @@ impl ResponseQueue {
         self.end = Some(end);
     }
 
-    /// Queues the handler's outcome for a request of `bytes`.
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
         let Started { api, version, head, read_at, is_for_coordinator, .. } = started;
         self.metrics.record_request(api, version, bytes);

@@ -28,7 +28,6 @@ thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A range of a segment file that remains to be sent.
 #[derive(Debug)]
 pub struct FileRange {
     pub file: Arc<dyn File>,
@@ -37,7 +36,6 @@ pub struct FileRange {
 }
 
 impl FileRange {
-    /// Skips the bytes that were sent.
     pub fn advance(&mut self, bytes: usize) {
         self.position += bytes as u64;
         self.len -= bytes;
@@ -64,7 +62,6 @@ impl FileRange {
     }
 }
 
-/// A read on the blocking pool.
 #[derive(Debug)]
 pub struct DiskRead(JoinHandle<io::Result<LoadedBytes>>);
 

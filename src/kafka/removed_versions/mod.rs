@@ -79,7 +79,6 @@ struct ResponseRewrite {
 }
 
 impl ResponseRewrite {
-    /// Rewrites the response of `outcome` once there is one.
     fn attach(self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Ready(response) if response.len() <= INLINE_BYTES_MAX => {
@@ -116,7 +115,6 @@ impl ResponseRewrite {
     }
 }
 
-/// How one removed version is served.
 #[derive(Debug)]
 struct Translation {
     version: i16,

@@ -163,7 +163,6 @@ impl<E: Entries> ListBuilder<E> {
     }
 }
 
-/// A partly encoded response.
 struct Chunks {
     version: i16,
     response: Response,

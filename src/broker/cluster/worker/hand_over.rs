@@ -50,7 +50,6 @@ struct Leader {
     failure_backoff: Backoff,
 }
 
-/// How a round has ended.
 #[derive(Debug)]
 enum Outcome {
     Moved,

@@ -48,7 +48,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
 
-/// Why a step of the [`Worker`] failed.
 #[derive(Debug, thiserror::Error)]
 enum WorkError {
     #[error("another broker has changed a source WAL or adopted its partitions meanwhile")]

@@ -50,7 +50,6 @@ impl FutureLogOffsets {
 }
 
 impl LogDir {
-    /// Returns how the log of `partition` must be opened.
     pub fn start_mode(&self, partition: &TopicPartition) -> StartMode {
         if self.needs_recovery() {
             let recovery_point =
@@ -131,7 +130,6 @@ impl LogDir {
         (!self.stale.is_hidden(partition)).then_some(entry)
     }
 
-    /// Returns the highest offset in a partition's checkpoint entries at startup.
     pub(crate) fn highest_checkpointed_offset(&self, partition: &TopicPartition) -> Offset {
         let entries = CHECKPOINTS.iter().filter_map(|kind| self.checkpoint_entry(*kind, partition));
         entries.max().unwrap_or(Offset::ZERO)
@@ -162,7 +160,6 @@ impl LogDir {
         }
     }
 
-    /// Schedules the removal of stale checkpoint entries.
     pub(crate) fn schedule_purge(self: &Arc<Self>) {
         self.listener.on_event(self, DirectoryEvent::HasStaleEntries);
     }
@@ -266,7 +263,6 @@ impl StaleEntries {
         on_disk.insert(partition.clone()) && on_disk.len() == 1
     }
 
-    /// Hides the entries that were read at startup.
     pub(crate) fn hide(&self, partition: &TopicPartition) {
         self.0.lock().hidden.insert(partition.clone());
     }

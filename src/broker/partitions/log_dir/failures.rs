@@ -17,7 +17,6 @@ use super::open_logs::OpenLogs;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedDirectory {
     pub path: PathBuf,
-    /// The error message.
     pub reason: String,
 }
 

@@ -20,7 +20,6 @@ use highwater_types::{Offset, TopicName, TopicPartition, Uuid};
 use super::checkpoints::read_checkpoint;
 use super::{DirectoryFailures, LogDir};
 
-/// The log start offsets at startup.
 pub(super) struct StoredLogStarts {
     pub(super) offsets: OffsetCheckpoint,
     /// Any log may start higher.

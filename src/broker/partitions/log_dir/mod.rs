@@ -52,7 +52,6 @@ pub use self::space::{SpaceLevel, SpaceReport};
 /// How long appends stay on the blocking pool after a stall.
 const STALL_DURATION: Duration = Duration::from_millis(100);
 
-/// A log directory in use.
 #[derive(Debug)]
 pub struct LogDir {
     env: Env,
@@ -343,7 +342,6 @@ impl LogDir {
         }
     }
 
-    /// Clears the active flag at the start of an idle check.
     pub fn begin_idle_check(&self) {
         self.active.store(false, Ordering::Release);
     }

@@ -43,7 +43,6 @@ pub trait DescriptorHolder: Send + Sync {
     fn close_files_or_request_sync(self: Arc<Self>);
 }
 
-/// The logs that hold descriptors.
 #[derive(Debug)]
 pub struct OpenLogs {
     budget: usize,
@@ -88,7 +87,6 @@ impl OpenLogs {
         *held = descriptors.max(*held);
     }
 
-    /// Records that a log has closed its files.
     pub fn remove(&self, key: &ListKey) {
         let mut list = self.list.lock();
         if let Some((_, held)) = list.logs.remove(&key.0.swap(0, Ordering::Relaxed)) {

@@ -18,7 +18,6 @@ const SLOW_APPEND: Duration = Duration::from_millis(5);
 /// the first request back on an async thread is measured.
 const SUSPICION_PERIOD: Duration = Duration::from_millis(500);
 
-/// Detects appends that blocked on the disk.
 #[derive(Debug, Default)]
 pub struct StallDetector {
     suspected_until_ms: AtomicU64,

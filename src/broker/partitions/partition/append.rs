@@ -39,7 +39,6 @@ pub enum PartitionAppendError {
     NotLeader(TopicPartition),
     #[error(transparent)]
     ReadOnly(#[from] ReadOnlyTopic),
-    /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
 }

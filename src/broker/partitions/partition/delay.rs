@@ -31,7 +31,6 @@ const ENTRIES_PER_DELAY: i64 = 1024;
 
 const RESTORE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The hidden records of one partition.
 #[derive(Debug)]
 pub(super) struct DelayQueue {
     context: Arc<DeliveryContext>,

@@ -13,7 +13,6 @@ use super::index_queries::IndexQueries;
 
 #[derive(Debug, Default)]
 pub(super) struct Holds {
-    /// The reason and first offset of each [`Hold`].
     taken: Vec<(HoldReason, Offset)>,
     leases: FiringLeases,
     schedule: Option<ScheduleProgress>,

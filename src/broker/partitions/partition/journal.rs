@@ -188,7 +188,6 @@ impl Partition {
         self.advance_synced_offset(appends.end_offset, visible, appends.appended_bytes);
     }
 
-    /// Requests a sync of the log's own files.
     pub(crate) fn queue_log_sync(self: &Arc<Self>) {
         self.appender.lock().journal.require_log_sync();
         self.queue_sync();

@@ -142,7 +142,6 @@ pub struct Appender {
     appended_bytes: u64,
     /// The value of `appended_bytes` when sync work was last taken.
     sync_taken_bytes: u64,
-    /// The value of `appended_bytes` at the last idle check.
     idle_check_bytes: u64,
     /// The log has had no append since it was opened or last released its files.
     is_idle: bool,
@@ -344,7 +343,6 @@ impl Partition {
         }
     }
 
-    /// Returns a weak reference to this partition, for work that is scheduled for later.
     pub fn downgrade(&self) -> Weak<Self> {
         Weak::clone(&self.this)
     }
@@ -353,7 +351,6 @@ impl Partition {
         self.this.upgrade().expect("a partition is only borrowed through an Arc")
     }
 
-    /// Returns the partition's key in the list of logs with open files.
     pub(crate) fn open_logs_key(&self) -> &ListKey {
         &self.open_logs_key
     }

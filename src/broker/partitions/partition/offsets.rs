@@ -32,7 +32,6 @@ pub struct OffsetSnapshot {
 }
 
 impl OffsetSnapshot {
-    /// Returns the exclusive upper bound for a consumer with this isolation level.
     pub fn upper_bound(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,

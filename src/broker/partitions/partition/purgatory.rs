@@ -27,7 +27,6 @@ use std::task::{Poll, Waker};
 use highwater_log::Isolation;
 use parking_lot::Mutex;
 
-/// The delayed fetches and session watchers of one partition.
 #[derive(Debug, Default)]
 pub struct FetchPurgatory(Mutex<Waiters>);
 
@@ -166,7 +165,6 @@ impl FetchPurgatory {
         }
     }
 
-    /// Returns the number of delayed fetches.
     pub fn len(&self) -> usize {
         let purgatory = self.0.lock();
         purgatory.fetches.len() + purgatory.queues.values().map(VecDeque::len).sum::<usize>()
@@ -197,7 +195,6 @@ impl DelayedFetch {
         Arc::new(Self { missing: AtomicUsize::new(bytes.max(1)), waker: Mutex::new(None) })
     }
 
-    /// Records that `bytes` more are readable.
     pub fn add(&self, bytes: usize) {
         let subtract = |missing: usize| (missing > 0).then(|| missing.saturating_sub(bytes));
         let before = self.missing.try_update(Ordering::AcqRel, Ordering::Acquire, subtract);
@@ -259,7 +256,6 @@ impl SessionChanges {
     }
 }
 
-/// Identifies one partition of one session.
 #[derive(Clone, Debug)]
 pub struct Watcher {
     pub changes: Arc<SessionChanges>,

@@ -30,13 +30,10 @@ const RETRIES_UNTIL_STALLED: u32 = 50;
 /// once, and producers must not wait for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncLane {
-    /// Ordinary topics.
     Clients,
-    /// Internal topics.
     Coordinators,
 }
 
-/// Sync work that a sync thread has taken from a partition.
 #[derive(Debug)]
 pub struct TakenSync {
     pub work: SyncWork,
@@ -277,7 +274,6 @@ pub struct SyncWaiter {
 }
 
 impl SyncWaiter {
-    /// Creates a waiter with no pending partitions.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -296,7 +292,6 @@ impl SyncWaiter {
         }
     }
 
-    /// Returns true if no partition is pending.
     pub fn is_complete(&self) -> bool {
         self.pending.load(Ordering::Acquire) == 0
     }

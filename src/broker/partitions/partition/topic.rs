@@ -20,7 +20,6 @@ use super::{Partition, PartitionListener};
 use crate::delivery_context::DeliveryContext;
 use crate::log_dir::LogDir;
 
-/// The partitions of one topic.
 #[derive(Debug)]
 pub struct TopicPartitions {
     pub id: TopicId,
@@ -106,7 +105,6 @@ pub struct SlotState {
 }
 
 impl TopicPartitions {
-    /// Creates a topic without slots.
     pub fn new(
         id: TopicId,
         name: TopicName,
@@ -146,7 +144,6 @@ impl TopicPartitions {
         }
     }
 
-    /// Returns the slot of a partition, or `None` if the index is out of range.
     pub fn slot(&self, index: PartitionIndex) -> Option<Arc<Slot>> {
         let index = usize::try_from(index.get()).ok()?;
         self.slots.read().get(index).cloned()

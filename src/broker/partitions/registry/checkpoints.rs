@@ -167,7 +167,6 @@ impl PartitionRegistry {
             && self.unopened(directory).iter().any(is_unknown)
     }
 
-    /// Returns the current content for one checkpoint of `directory`.
     fn collect_checkpoint(&self, directory: &Arc<LogDir>, kind: Checkpoint) -> OffsetCheckpoint {
         let at_startup = directory.checkpoint_at_startup(kind);
         let found = self.found_in(directory);

@@ -62,7 +62,6 @@ impl ClosedPartition {
         self.slot.was_placed.load(Ordering::Acquire) && self.log_dir().is_some()
     }
 
-    /// Returns the log directory that holds the partition.
     pub(super) fn log_dir(&self) -> Option<Arc<LogDir>> {
         self.registry.placement.found(&self.topic.name, self.slot.index)
     }

@@ -29,7 +29,6 @@ use crate::scheduler::Job;
 /// checked in the background right afterwards, and each is checked again when its log is opened.
 const CHECKED_AT_STARTUP_MAX: usize = 500;
 
-/// Why a log counts as missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MissingCause {
     #[error("the partition directory is missing")]
@@ -48,7 +47,6 @@ pub enum MissingCause {
 /// which a group keeps its position.
 const COVERED_OFFSETS_MAX: i64 = 1 << 40;
 
-/// A partition that is offline because its log is missing.
 #[derive(Clone, Debug)]
 pub struct MissingLog {
     pub name: TopicPartition,

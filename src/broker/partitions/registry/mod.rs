@@ -66,7 +66,6 @@ use crate::log_dir::LogDir;
 use crate::partition::{Partition, PartitionListener, Slot, TopicPartitions, TopicPolicy};
 use crate::scheduler::{Job, Scheduler};
 
-/// All partitions of this node.
 #[derive(Debug)]
 pub struct PartitionRegistry {
     topics: RwLock<HashMap<TopicId, Arc<TopicPartitions>>>,
@@ -108,7 +107,6 @@ highwater_env::thread_safe! { PartitionRegistry {
     is_controller, shard_arrivals, deployment, vacated, closed,
 }}
 
-/// The arguments of [`PartitionRegistry::new`].
 #[derive(Debug)]
 pub struct NewRegistry {
     pub metadata: Arc<MetadataStore>,
@@ -128,7 +126,6 @@ pub struct NewRegistry {
     pub remote_storage: Option<Arc<RemoteStorage>>,
 }
 
-/// The result of looking up a partition.
 #[derive(Clone, Debug)]
 pub enum Lookup {
     Open(Arc<Partition>),
@@ -138,7 +135,6 @@ pub enum Lookup {
     Unknown,
 }
 
-/// A partition whose log is not open.
 #[derive(Clone, Debug)]
 pub struct ClosedPartition {
     registry: Arc<PartitionRegistry>,
@@ -180,7 +176,6 @@ impl Lookup {
 }
 
 impl PartitionRegistry {
-    /// Creates a registry with no open partitions.
     pub fn new(args: NewRegistry) -> Arc<Self> {
         let deployment = Deployment::of(&args.metadata, args.remote_storage.as_deref());
         Arc::new(Self {
@@ -227,12 +222,10 @@ impl PartitionRegistry {
         self.placement.directories()
     }
 
-    /// Returns the mapping from partitions to log directories.
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
 
-    /// Returns the object store, if the broker has one.
     pub fn remote_storage(&self) -> Option<&Arc<RemoteStorage>> {
         self.remote_storage.as_ref()
     }
@@ -242,7 +235,6 @@ impl PartitionRegistry {
         self.remote_storage.iter().for_each(|storage| storage.note_deleted_records());
     }
 
-    /// Returns the memory held by the tail caches of all logs.
     pub fn tail_bytes(&self) -> usize {
         self.tail_pool.held_bytes()
     }
@@ -269,7 +261,6 @@ impl PartitionRegistry {
         self.metadata.image().topic(topic).map_or(Lookup::Unknown, |topic| self.find(topic, index))
     }
 
-    /// Returns true if the partition exists and has `fsync` durability.
     pub fn has_fsync_durability(self: &Arc<Self>, topic: &str, index: PartitionIndex) -> bool {
         let lookup = self.find_by_name(topic, index);
         lookup.topic().is_some_and(|topic| topic.policy().settings.durability == Durability::Fsync)
@@ -340,7 +331,6 @@ impl PartitionRegistry {
         found.map(|(name, _)| name).collect()
     }
 
-    /// Returns the partitions that are stored in `directory` and are not open.
     pub fn unopened(self: &Arc<Self>, directory: &Arc<LogDir>) -> Vec<ClosedPartition> {
         // In a cluster, such a log is being adopted or released.
         if self.deployment.leaders_can_move() {

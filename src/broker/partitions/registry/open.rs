@@ -26,16 +26,13 @@ use crate::scheduler::Job;
 /// space. Every request for the partition also makes an attempt.
 const REOPEN_INTERVAL_MS: i64 = 5_000;
 
-/// Why a partition cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenPartitionError {
     /// The topic was deleted concurrently.
     #[error("the topic was deleted")]
     Removed,
-    /// The partition's log directory is offline or, for a new partition, all of them are.
     #[error("the log directory is offline")]
     Offline,
-    /// The metadata assigns the partition to a log directory that this node does not have.
     #[error(
         "the partition is assigned to the log directory with directory.id={0}, which is not in log.dirs or is unusable; restore that directory, or add the id to highwater.lost.directory.ids and run `highwater repair --recreate`"
     )]
@@ -149,7 +146,6 @@ impl ClosedPartition {
         self.slot.is_missing.load(Ordering::Relaxed)
     }
 
-    /// Reports in the broker's log and in `/readyz` that the partition is offline.
     pub(super) fn report_offline(&self, error: &OpenPartitionError) {
         error!(partition = %self.name(), %error, "failed to open the log; the partition is offline");
         self.registry.health.set_offline(self.name(), error);

@@ -44,13 +44,11 @@ impl Placement {
         &self.failed
     }
 
-    /// Returns the number of directories that are offline now.
     pub fn offline_count(&self) -> usize {
         let offline = self.directories.iter().filter(|directory| directory.is_offline());
         self.failed.len() + offline.count()
     }
 
-    /// Returns the directory that holds a partition, if any.
     pub fn found(&self, topic: &TopicName, partition: PartitionIndex) -> Option<Arc<LogDir>> {
         let name = TopicPartition { topic: topic.clone(), partition };
         self.found.get(&name).map(|entry| Arc::clone(entry.value()))
@@ -105,7 +103,6 @@ impl Placement {
         self.found.iter().map(|entry| entry.key().clone()).collect()
     }
 
-    /// Returns every partition that has a directory, with its log directory.
     pub fn stored_partitions(&self) -> Vec<(TopicPartition, Arc<LogDir>)> {
         self.found.iter().map(|entry| (entry.key().clone(), Arc::clone(entry.value()))).collect()
     }

@@ -19,7 +19,6 @@ use crate::internal_topics::is_internal;
 use crate::log_dir::LogDir;
 use crate::partition::{Partition, Slot, TopicPartitions};
 
-/// A partition of a deleted topic that has a directory.
 pub(super) struct DeletedLog {
     name: TopicPartition,
     directory: Arc<LogDir>,

@@ -98,7 +98,6 @@ const QUIET_AFTER: Duration = Duration::from_millis(100);
 /// The share of its logs by which a checkpoint may be behind.
 const SLACK: f64 = 0.1;
 
-/// The schedule of one checkpoint.
 #[derive(Debug)]
 pub(super) struct Pace {
     pub(super) logs: usize,

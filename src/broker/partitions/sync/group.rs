@@ -15,7 +15,6 @@ use super::pool::{SyncFailed, SyncPool, WriteBack};
 use crate::log_dir::LogDir;
 use crate::partition::{JournaledAppends, Partition, TakenSync, WRITE_BACK_BYTES};
 
-/// A partition and the work that was taken from it.
 pub(super) type TakenLog<'a> = (&'a Arc<Partition>, TakenSync);
 
 /// Syncs the partitions that a sync thread of `directory_id` has dequeued. Blocks.

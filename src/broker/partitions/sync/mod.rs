@@ -80,7 +80,6 @@ impl SyncThreads {
     }
 }
 
-/// The two sync queues of one log directory.
 #[derive(Debug)]
 pub struct SyncQueues {
     clients: Arc<SyncQueue>,
@@ -88,7 +87,6 @@ pub struct SyncQueues {
 }
 
 impl SyncQueues {
-    /// Creates the queues and starts their threads.
     pub fn start(env: &Env, directory_id: DirectoryId, metrics: &Arc<Metrics>) -> io::Result<Self> {
         let start =
             |parallel_max| SyncQueue::start(env, directory_id, Arc::clone(metrics), parallel_max);
@@ -104,7 +102,6 @@ impl SyncQueues {
         self.queue(lane).push(partition);
     }
 
-    /// Queues a log that is to be closed after its sync.
     pub(crate) fn push_closing(&self, lane: SyncLane, partition: Arc<Partition>) {
         let queue = self.queue(lane);
         queue.state.lock().to_be_closed.push_back(partition);
@@ -145,7 +142,6 @@ impl Drop for SyncQueues {
     }
 }
 
-/// The partitions to sync next, and the thread that syncs them.
 #[derive(Debug)]
 struct SyncQueue {
     directory_id: DirectoryId,

@@ -40,7 +40,6 @@ struct PoolState {
     closing: bool,
 }
 
-/// A failed fsync.
 #[derive(Debug)]
 pub(super) struct SyncFailed {
     /// The index of the `SyncWork` that it belongs to.

@@ -13,7 +13,6 @@ use highwater_metadata::ChangeError;
 
 use crate::ErrorCode;
 
-/// One resource of the request.
 pub(crate) struct RequestedChange {
     pub(crate) resource_type: i8,
     pub(crate) name: String,

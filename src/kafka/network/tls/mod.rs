@@ -32,7 +32,6 @@ const READ_BYTES: usize = 4 * 1024;
 /// How long a rejected client may take to read the alert and disconnect.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// Performs the handshakes of all listeners.
 #[derive(Debug)]
 pub struct Handshakes {
     /// One permit for each step that may compute at the same time.

@@ -28,7 +28,6 @@ pub(super) struct Records {
     pub(super) plaintext: VecDeque<u8>,
     /// Records that the socket has not accepted.
     pub(super) outgoing: VecDeque<u8>,
-    /// The client has sent `close_notify`.
     pub(super) is_peer_closed: bool,
     /// Processing has failed, so `incoming` no longer matches what rustls remembers of it.
     has_failed: bool,

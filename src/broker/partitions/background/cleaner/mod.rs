@@ -28,14 +28,12 @@ use crate::context::Context;
 use crate::partition::Partition;
 use crate::sync::SyncThreads;
 
-/// The cleaner threads and their queue.
 #[derive(Debug)]
 pub struct Cleaner {
     worker: Arc<Worker>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// The partitions waiting for a check.
 #[derive(Debug, Default)]
 struct CleaningQueue {
     state: Mutex<QueueState>,
@@ -147,7 +145,6 @@ impl CleaningQueue {
         missing
     }
 
-    /// Records that a counted thread failed to start.
     fn thread_start_failed(&self) {
         self.state.lock().threads -= 1;
     }

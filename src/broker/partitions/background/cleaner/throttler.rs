@@ -37,7 +37,6 @@ const SYNC_WAIT_FACTOR: u32 = 3;
 /// takes effect after at most this long.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A rate limiter shared by all cleaner threads.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
     clock: Arc<dyn Clock>,
@@ -73,7 +72,6 @@ impl RateLimiter {
     }
 }
 
-/// Throttles one cleaning round.
 #[derive(Debug)]
 pub(super) struct RoundThrottler<'p> {
     pub(super) queue: &'p CleaningQueue,

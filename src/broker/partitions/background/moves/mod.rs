@@ -39,7 +39,6 @@ use crate::log_dir::LogDir;
 use crate::registry::PartitionRegistry;
 use crate::scheduler::Scheduler;
 
-/// The move of one partition to another log directory.
 #[derive(Debug)]
 pub struct Move {
     name: TopicPartition,
@@ -117,7 +116,6 @@ impl Move {
     }
 }
 
-/// All moves in progress, and the threads that run them.
 #[derive(Debug)]
 pub struct Moves {
     env: Env,
@@ -240,7 +238,6 @@ impl Moves {
         i64::try_from(self.state.lock().moves.len()).unwrap_or(i64::MAX)
     }
 
-    /// Runs queued moves until none is left.
     fn run(&self) {
         while let Some(job) = self.next() {
             self.metrics.moves_running.set(self.count());

@@ -29,7 +29,6 @@ const RESTARTS_MAX: usize = 100;
 /// Attempts at a copy that fails for lack of file descriptors.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Why a move did not complete.
 #[derive(Debug, thiserror::Error)]
 enum MoveError {
     #[error(transparent)]
@@ -47,7 +46,6 @@ enum MoveError {
     RenameTarget(io::Error),
 }
 
-/// The outcome of one attempt to switch to the future log.
 enum SwitchOutcome {
     Yes,
     /// The log changed too much in the meantime, or the cleaner is running.

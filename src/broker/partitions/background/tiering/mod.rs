@@ -41,7 +41,6 @@ const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
 /// In a cluster, one of this many concurrent uploads is a merge.
 const UPLOADS_PER_MERGE: usize = 8;
 
-/// The tiering threads and their queue.
 #[derive(Debug)]
 pub struct TieringThreads {
     worker: Arc<Worker>,
