@@ -78,6 +78,10 @@ pub(crate) struct ScrapeBody {
     _memory: BytePermit,
 }
 
+/// A request in progress, which keeps its connection open.
+#[derive(Debug)]
+pub struct InProgress(Peer);
+
 impl Connections {
     pub fn new(connections_max: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         let responses = Arc::new(Semaphore::new(SCRAPE_RESPONSES_MAX));
@@ -164,13 +168,7 @@ impl Peer {
             }
         }
     }
-}
 
-/// A request in progress, which keeps its connection open.
-#[derive(Debug)]
-pub struct InProgress(Peer);
-
-impl Peer {
     pub fn begin_request(&self) -> InProgress {
         if let Some(entry) = self.connections.table.lock().by_id.get_mut(&self.id) {
             entry.requests += 1;

@@ -53,11 +53,11 @@ impl PartitionListener for PartitionEventHandler {
                 self.scheduler.schedule(0, Job::ReviewHold(partition.downgrade()));
             }
             PartitionEvent::Active { descriptors } => {
-                let key = partition.open_logs_key();
+                let key = &partition.open_logs_key;
                 partition.directory().open_logs().add(key, partition.downgrade(), descriptors);
             }
             PartitionEvent::Idle => {
-                partition.directory().open_logs().remove(partition.open_logs_key());
+                partition.directory().open_logs().remove(&partition.open_logs_key);
             }
             PartitionEvent::OutOfDescriptors => self.scheduler.schedule(0, Job::CloseIdleLogs),
         }

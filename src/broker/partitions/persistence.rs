@@ -86,11 +86,11 @@ pub enum StoreFailure {
 
 impl Persistence for SyncThreads {
     fn request_sync(&self, partition: &Partition) {
-        self.of(partition.directory().id()).push(partition.sync_lane(), partition.to_arc());
+        self.of(partition.directory().id()).push(partition.sync_lane, partition.to_arc());
     }
 
     fn request_closing_sync(&self, partition: &Partition) {
-        self.of(partition.directory().id()).push_closing(partition.sync_lane(), partition.to_arc());
+        self.of(partition.directory().id()).push_closing(partition.sync_lane, partition.to_arc());
     }
 
     /// Writes the checkpoint of each directory once.

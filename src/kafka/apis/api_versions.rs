@@ -14,9 +14,8 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
-use crate::{ErrorCode, Outcome};
+use crate::{ErrorCode, Outcome, codec};
 
 /// The first version whose clients accept a minimum level of 0 (KIP-1022).
 const MIN_0_FROM: i16 = 4;

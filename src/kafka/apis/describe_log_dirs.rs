@@ -19,10 +19,9 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::shared::denials;
-use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::{blocking, oversized};
-use crate::{Disconnect, ErrorCode, Response};
+use crate::{Disconnect, ErrorCode, Response, codec};
 
 /// The memory per partition while the response is built, as a struct and encoded.
 const PARTITION_BYTES: usize = 320;

@@ -4,11 +4,12 @@
 //! cluster has no quorum, and shows its controller in that role.
 
 use highwater_broker::session::{QuorumDescription, Session};
-use kafka_protocol::messages::describe_quorum_request;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use kafka_protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::shared::denials;

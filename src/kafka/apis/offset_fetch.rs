@@ -24,12 +24,11 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
 
 use super::shared::{denials, duplicates, groups};
-use crate::codec;
 use crate::request::{HandlerResult, RequestContext};
 use crate::responses::coordinators::{self, PendingResult};
 use crate::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES};
 use crate::responses::oversized;
-use crate::{Disconnect, ErrorCode, Outcome};
+use crate::{Disconnect, ErrorCode, Outcome, codec};
 
 /// The first version that names topics by id (KIP-848).
 const TOPIC_IDS_FROM: i16 = 10;

@@ -261,13 +261,3 @@ fn send(
     outbox.push(&head[..len], response);
     Ok(())
 }
-
-impl std::fmt::Debug for ResponseQueue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Replies")
-            .field("waiting", &self.waiting.len())
-            .field("effect", &self.effect.is_some())
-            .field("bytes", &self.bytes)
-            .finish_non_exhaustive()
-    }
-}

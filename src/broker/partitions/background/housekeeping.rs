@@ -191,12 +191,12 @@ impl Background {
     /// Syncs the partition manifest of a directory and drops the entries of deleted topics.
     fn compact_manifest(&self, directory: &LogDir) {
         let manifest = directory.manifest();
-        let stale = directory.stale_entries();
+        let stale = &directory.stale;
         // Read the current image for each entry, because its topic may have just been created.
         let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
         let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
         let compacted = compacted.and_then(|()| manifest.sync()).and_then(|()| {
-            let Some(new_logs) = directory.new_logs() else { return Ok(()) };
+            let Some(new_logs) = &directory.new_logs else { return Ok(()) };
             new_logs.retain(|name, topic| exists(topic) && manifest.topic_of(name).is_none())
         });
         if let Err(error) = compacted {

@@ -69,10 +69,10 @@ pub struct LogDir {
     start_mark: Mutex<StartMark>,
     high_watermarks: OffsetCheckpoint,
     cleaner_offsets: OffsetCheckpoint,
-    stale: StaleEntries,
+    pub(crate) stale: StaleEntries,
     manifest: Manifest,
     /// The logs that were created without a sync; `None` where no later run could trust the list.
-    new_logs: Option<Manifest>,
+    pub(crate) new_logs: Option<Manifest>,
     journal: Journal,
     held_logs: HeldLogs,
     /// The checkpoint entries of future logs that are about to become current in this directory.
@@ -235,16 +235,8 @@ impl LogDir {
         }
     }
 
-    pub(crate) fn stale_entries(&self) -> &StaleEntries {
-        &self.stale
-    }
-
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
-    }
-
-    pub(crate) fn new_logs(&self) -> Option<&Manifest> {
-        self.new_logs.as_ref()
     }
 
     pub fn journal(&self) -> &Journal {

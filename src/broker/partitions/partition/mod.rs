@@ -105,13 +105,13 @@ pub struct Partition {
     read_bytes: AtomicU64,
     sampled: Sampled,
     last_stable_offset: AtomicI64,
-    sync_lane: SyncLane,
+    pub(crate) sync_lane: SyncLane,
     sync_lock: Mutex<()>,
     /// Set while the partition is in its directory's sync queue, so that it is queued only once.
     queued: AtomicBool,
     /// How often the current sync has been deferred for lack of file descriptors or disk space.
     sync_retries: AtomicU32,
-    open_logs_key: ListKey,
+    pub(crate) open_logs_key: ListKey,
     state: AtomicState,
     /// A read may have opened files since the last idle check.
     was_read: AtomicBool,
@@ -349,10 +349,6 @@ impl Partition {
 
     pub fn to_arc(&self) -> Arc<Self> {
         self.this.upgrade().expect("a partition is only borrowed through an Arc")
-    }
-
-    pub(crate) fn open_logs_key(&self) -> &ListKey {
-        &self.open_logs_key
     }
 
     fn emit(&self, event: PartitionEvent) {

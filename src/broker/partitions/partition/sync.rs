@@ -95,10 +95,6 @@ impl Partition {
         }
     }
 
-    pub(crate) fn sync_lane(&self) -> SyncLane {
-        self.sync_lane
-    }
-
     /// Excludes other syncs of these logs' files. Linux reports a write error to only one of the
     /// fsyncs on a descriptor, so a concurrent one could succeed without the data. Sorts
     /// `partitions` into the lock order.

@@ -86,12 +86,12 @@ impl PartitionRegistry {
         let _checkpointing = directory.lock_checkpoints();
         // Take the list first: a topic that is deleted during the rewrite may still appear in the
         // new files.
-        let stale = directory.stale_entries().on_disk();
+        let stale = directory.stale.on_disk();
         if stale.is_empty() || directory.is_offline() {
             return Ok(());
         }
         CHECKPOINTS.into_iter().try_for_each(|kind| self.write_locked(directory, kind))?;
-        if directory.stale_entries().purged(&stale) {
+        if directory.stale.purged(&stale) {
             directory.schedule_purge();
         }
         Ok(())
@@ -106,7 +106,7 @@ impl PartitionRegistry {
         directory: &Arc<LogDir>,
     ) -> io::Result<()> {
         for other in self.directories() {
-            if other.stale_entries().is_on_disk(name)
+            if other.stale.is_on_disk(name)
                 && let Err(error) = self.purge_checkpoints(other)
                 && Arc::ptr_eq(other, directory)
             {
@@ -172,7 +172,7 @@ impl PartitionRegistry {
         let found = self.found_in(directory);
         let mut offsets: OffsetCheckpoint = at_startup
             .iter()
-            .filter(|(name, _)| found.contains(*name) && !directory.stale_entries().is_hidden(name))
+            .filter(|(name, _)| found.contains(*name) && !directory.stale.is_hidden(name))
             .map(|(name, offset)| (name.clone(), *offset))
             .collect();
         offsets.extend(directory.future_log_entries(kind));

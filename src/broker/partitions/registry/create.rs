@@ -48,7 +48,7 @@ impl ClosedPartition {
         self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
         if is_journaled {
             let log = Log::create_unsynced(self.open_args(log_dir, &OpenParams::OF_NEW_LOG))?;
-            if let Some(new_logs) = log_dir.new_logs() {
+            if let Some(new_logs) = &log_dir.new_logs {
                 let recorded = new_logs.record(self.topic.id, &[self.name()]);
                 recorded.inspect_err(|error| self.fail_if_fatal(log_dir, error)).map_err(failed)?;
             }

@@ -36,7 +36,7 @@ impl PartitionRegistry {
                 self.checkpoint_journal(directory, CheckpointScope::Everything)?;
             }
             self.purge_checkpoints(directory)?;
-            let mut manifests = [directory.manifest()].into_iter().chain(directory.new_logs());
+            let mut manifests = [directory.manifest()].into_iter().chain(&directory.new_logs);
             manifests.try_for_each(|manifest| manifest.forget(&ids))?;
         }
         Ok(())
