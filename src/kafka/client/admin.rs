@@ -3,10 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use highwater_kafka::codec;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
@@ -17,7 +19,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    MetadataRequest, MetadataResponse, TopicName,
+    MetadataRequest, MetadataResponse,
 };
 
 use super::retry::Deadline;
@@ -42,11 +44,9 @@ pub(super) const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// Which topics to describe.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
-    /// All topics.
     All,
     /// No topics, only the brokers.
     None,
-    /// The topics with these names.
     Named(&'a [&'a str]),
 }
 
@@ -58,20 +58,27 @@ pub struct ClusterDescription {
     /// The node id of the controller, or -1 if unknown.
     pub controller: i32,
     pub brokers: Vec<BrokerAddress>,
-    /// The requested topics.
     pub topics: Vec<TopicDescription>,
+}
+
+impl ClusterDescription {
+    /// The partitions of all described topics.
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
+        self.topics.iter().flat_map(|topic| &topic.partitions)
+    }
+
+    /// The indexes of those partitions.
+    pub fn indexes(&self) -> Vec<PartitionIndex> {
+        self.partitions().map(|partition| PartitionIndex::new(partition.index)).collect()
+    }
 }
 
 /// The advertised endpoint of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerAddress {
-    /// The node id.
     pub id: i32,
-    /// The advertised host.
     pub host: String,
-    /// The advertised port.
     pub port: i32,
-    /// The rack, if configured.
     pub rack: Option<String>,
 }
 
@@ -80,7 +87,6 @@ pub struct TopicDescription {
     pub name: String,
     /// The topic id; zero if the broker does not report topic ids.
     pub id: Uuid,
-    /// Whether this is an internal topic.
     pub internal: bool,
     /// The partitions, sorted by index.
     pub partitions: Vec<PartitionDescription>,
@@ -98,7 +104,6 @@ pub struct PartitionDescription {
     pub isr: Vec<i32>,
 }
 
-/// A topic to be created.
 #[derive(Clone, Debug)]
 pub struct NewTopic<'a> {
     pub name: &'a str,
@@ -182,7 +187,7 @@ impl Client {
     /// Creates a topic and waits, for a bounded time, until this broker knows a leader for each of
     /// its partitions.
     pub async fn create_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
-        self.send_create_topic(topic).await?;
+        self.send_create_topic(topic, &[]).await?;
         if topic.validate_only {
             return Ok(());
         }
@@ -193,36 +198,42 @@ impl Client {
 
     async fn has_leaders(&mut self, topic: &str) -> Result<bool, ClientError> {
         match self.describe(Topics::Named(&[topic])).await {
-            Ok(cluster) => {
-                let mut partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
-                Ok(partitions.all(|partition| partition.leader >= 0))
-            }
+            Ok(cluster) => Ok(cluster.partitions().all(|partition| partition.leader >= 0)),
             // This broker's metadata does not include the topic yet.
             Err(ClientError::Broker { .. }) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    async fn send_create_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
-        let config = |(key, value): &(String, String)| {
+    /// `replicas` has the node ids for each partition, or is empty.
+    pub(super) async fn send_create_topic(
+        &mut self,
+        topic: &NewTopic<'_>,
+        replicas: &[Vec<i32>],
+    ) -> Result<(), ClientError> {
+        let assignments = (0..).zip(replicas).map(|(index, nodes)| {
+            CreatableReplicaAssignment::default()
+                .with_partition_index(index)
+                .with_broker_ids(nodes.iter().map(|node| (*node).into()).collect())
+        });
+        let configs = topic.configs.iter().map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(codec::text(key))
                 .with_value(Some(codec::text(value)))
-        };
+        });
         let new = CreatableTopic::default()
             .with_name(topic_name(topic.name))
             .with_num_partitions(topic.partitions.unwrap_or(-1))
             .with_replication_factor(topic.replication_factor.unwrap_or(-1))
-            .with_configs(topic.configs.iter().map(config).collect());
+            .with_assignments(assignments.collect())
+            .with_configs(configs.collect());
         let request = CreateTopicsRequest::default()
             .with_topics(vec![new])
             .with_timeout_ms(CHANGE_TIMEOUT_MS)
             .with_validate_only(topic.validate_only);
         let response = self.connection.call(&request, CREATE_TOPICS_VERSION).await?;
-        let Some(result) = response.topics.first() else {
-            return Err(self.connection.malformed("the response contains no topic"));
-        };
-        let message = result.error_message.as_ref().map(|text| text.as_str());
+        let result = self.connection.require(response.topics.first(), "topic")?;
+        let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("topic {}", topic.name))
     }
 
@@ -237,16 +248,10 @@ impl Client {
             request.topic_names = vec![topic_name(name)];
         }
         let response = self.connection.call(&request, version).await?;
-        let Some(result) = response.responses.first() else {
-            return Err(self.connection.malformed("the response contains no topic"));
-        };
-        let message = result.error_message.as_ref().map(|text| text.as_str());
+        let result = self.connection.require(response.responses.first(), "topic")?;
+        let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("topic {name}"))
     }
-}
-
-pub(super) fn topic_name(name: &str) -> TopicName {
-    codec::text(name).into()
 }
 
 fn describe(response: MetadataResponse) -> Result<ClusterDescription, ClientError> {
@@ -297,9 +302,7 @@ impl Client {
             .with_topics(vec![grown])
             .with_timeout_ms(CHANGE_TIMEOUT_MS);
         let response = self.connection.call(&request, CREATE_PARTITIONS_VERSION).await?;
-        let Some(result) = response.results.first() else {
-            return Err(self.connection.malformed("the response contains no topic"));
-        };
+        let result = self.connection.require(response.results.first(), "topic")?;
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("topic {topic}"))
     }

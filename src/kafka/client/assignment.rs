@@ -8,7 +8,6 @@ use highwater_types::wire::{Malformed, Reader};
 
 /// The size of the smallest topic entry: an empty name and no partitions.
 const TOPIC_LEN_MIN: usize = 6;
-/// The size of a partition index.
 const PARTITION_LEN: usize = 4;
 
 /// The assigned partitions, sorted. Empty input is the empty assignment of a member that has not

@@ -1,19 +1,19 @@
 //! Requests about the brokers of a cluster, their replicas and their feature levels (KIP-584).
 
 use bytes::Bytes;
-use highwater_kafka::codec::{self, store_requests};
+use highwater_kafka::codec::{self, store_requests, topic_name};
 use highwater_types::{BrokerId, PartitionIndex};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, ApiVersionsRequest, DescribeClusterRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest,
+    AlterPartitionReassignmentsRequest, DescribeClusterRequest, UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 
-use super::admin::{CHANGE_TIMEOUT_MS, topic_name};
+use super::admin::CHANGE_TIMEOUT_MS;
+use super::connection::api_versions_request;
 use super::{BrokerAddress, Client, ClientError};
 
 /// The first DescribeCluster version that lists fenced brokers.
@@ -112,10 +112,7 @@ impl Client {
 impl Client {
     /// Returns `None` if the broker reports no level of this feature.
     pub async fn feature_level(&mut self, name: &str) -> Result<Option<i16>, ClientError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("highwater"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let response = self.connection.call(&request, API_VERSIONS_VERSION).await?;
+        let response = self.connection.call(&api_versions_request(), API_VERSIONS_VERSION).await?;
         let feature = response.finalized_features.iter().find(|feature| *feature.name == *name);
         Ok(feature.map(|feature| feature.max_version_level))
     }

@@ -220,9 +220,7 @@ impl Client {
             .with_configs(changes.iter().map(ConfigChange::encode).collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![altered]);
         let response = self.connection.call(&request, ALTER_CONFIGS_VERSION).await?;
-        let Some(result) = response.responses.first() else {
-            return Err(self.connection.malformed("the response contains no resource"));
-        };
+        let result = self.connection.require(response.responses.first(), "resource")?;
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || resource.to_string())
     }

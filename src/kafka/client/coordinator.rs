@@ -16,9 +16,7 @@ const KEYS_MAX: usize = 100;
 /// The key whose coordinator is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coordinated<'a> {
-    /// A group id.
     Group(&'a str),
-    /// A transactional id.
     Transactions(&'a str),
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_kafka::codec::topic_name;
 use highwater_log::{Isolation, scan_batches};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -13,7 +14,6 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, TransactionalId};
 
-use super::admin::topic_name;
 use super::{Client, ClientError};
 
 /// The last version that identifies topics by name.
@@ -27,7 +27,6 @@ pub(super) const LIST_OFFSETS_VERSION: i16 = 8;
 /// The timeout that the broker is given to make records durable.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A topic name and a partition index.
 pub type PartitionKey = (String, PartitionIndex);
 
 /// The acknowledgement that a produce request waits for.
@@ -46,7 +45,6 @@ pub enum Acks {
 pub struct ProduceTo<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
-    /// The acknowledgement to wait for.
     pub acks: Acks,
 }
 
@@ -59,7 +57,6 @@ pub(super) struct FetchPosition {
     pub(super) last_epoch: LeaderEpoch,
 }
 
-/// The parameters of a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom<'a> {
     pub topic: &'a str,
@@ -72,25 +69,21 @@ pub struct FetchFrom<'a> {
     pub isolation: Isolation,
 }
 
-/// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     /// Record batches; the last may be incomplete. The first may start before the fetch offset.
     pub records: Bytes,
     pub high_watermark: Offset,
-    /// The log start offset of the partition.
     pub log_start: Offset,
 }
-
-/// The producer id and first offset of each aborted transaction in a fetch response.
-pub type Aborted = Vec<(ProducerId, Offset)>;
 
 /// The records of one partition in a fetch response.
 #[derive(Debug)]
 pub struct FetchedPartition {
     pub offset: Offset,
     pub fetched: Fetched,
-    pub aborted: Aborted,
+    /// The producer id and first offset of each aborted transaction.
+    pub aborted: Vec<(ProducerId, Offset)>,
 }
 
 /// The parameters that all partitions of a fetch request share.
@@ -114,7 +107,6 @@ pub enum OffsetAt {
     LargestTimestamp,
 }
 
-/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The offset, or -1 if no record matches.
@@ -195,7 +187,7 @@ impl Client {
             let result = result.ok_or_else(|| {
                 self.connection.malformed("the response lacks a requested partition")
             })?;
-            let message = result.error_message.as_ref().map(|text| text.as_str());
+            let message = result.error_message.as_deref();
             ClientError::check(result.error_code, message, || name(topic, *partition))?;
             Ok(Offset::new(result.base_offset))
         };
@@ -204,22 +196,20 @@ impl Client {
 
     /// Fetches records, waiting for some if there are none yet.
     pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<Fetched, ClientError> {
-        Ok(self.fetch_with_aborted(from).await?.0)
+        Ok(self.fetch_partition(from).await?.fetched)
     }
 
-    /// Like [`Client::fetch`], and also returns the aborted transactions that a `read_committed`
-    /// consumer must skip.
-    pub(crate) async fn fetch_with_aborted(
+    pub(crate) async fn fetch_partition(
         &mut self,
         from: FetchFrom<'_>,
-    ) -> Result<(Fetched, Aborted), ClientError> {
+    ) -> Result<FetchedPartition, ClientError> {
         let FetchFrom { topic, partition, offset, wait, bytes_max, isolation } = from;
         let limits = FetchLimits { wait, bytes_max, partition_bytes_max: bytes_max, isolation };
         let key = (topic.to_owned(), partition);
         let mut positions = [FetchPosition { key, offset, last_epoch: LeaderEpoch::NONE }];
         let mut results = self.fetch_partitions(&mut positions, limits).await?;
         let (_, result) = results.pop().expect("there is a result for each position");
-        result.map(|partition| (partition.fetched, partition.aborted))
+        result
     }
 
     /// Fetches from several partitions. The results are in the order of `positions`, whose epochs
@@ -274,32 +264,18 @@ impl Client {
         Ok(positions.iter_mut().map(|position| (position.key.clone(), outcome(position))).collect())
     }
 
-    /// Looks up an offset in a partition.
     pub async fn list_offset(
         &mut self,
         topic: &str,
         partition: PartitionIndex,
         at: OffsetAt,
     ) -> Result<ListedOffset, ClientError> {
-        let listed =
-            self.list_offsets_request(topic, &[partition], at, Isolation::ReadUncommitted).await?;
-        match listed.into_iter().next() {
-            Some((_, result)) => result,
-            None => Err(self.connection.malformed("the response contains no partition")),
-        }
+        let listed = self.list_offsets(topic, &[partition], at, Isolation::ReadUncommitted).await?;
+        let (_, result) = self.connection.require(listed.into_iter().next(), "partition")?;
+        result
     }
 
-    /// Looks up an offset in each of several partitions of a topic.
-    pub async fn list_offsets(
-        &mut self,
-        topic: &str,
-        partitions: &[PartitionIndex],
-        at: OffsetAt,
-    ) -> Result<Vec<ListedPartition>, ClientError> {
-        self.list_offsets_request(topic, partitions, at, Isolation::ReadUncommitted).await
-    }
-
-    pub(super) async fn list_offsets_request(
+    pub(super) async fn list_offsets(
         &mut self,
         topic: &str,
         partitions: &[PartitionIndex],

@@ -1,45 +1,36 @@
 //! The errors of the client.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_kafka::ErrorCode;
 
+/// A leader election, a coordinator load or the recovery of a log is in progress.
+const TRANSIENT_CODES: [ErrorCode; 6] = [
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::CoordinatorLoadInProgress,
+    ErrorCode::CoordinatorNotAvailable,
+    ErrorCode::NotCoordinator,
+    ErrorCode::KafkaStorageError,
+];
+
 /// Why a client call failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The connection could not be established.
     #[error("cannot connect to {address}: {source}")]
-    Connect {
-        address: String,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// An I/O error occurred on the connection.
+    Connect { address: String, source: Arc<io::Error> },
     #[error("the connection to {address} failed: {source}")]
-    Io {
-        address: String,
-        /// The underlying error.
-        source: io::Error,
-    },
+    Io { address: String, source: Arc<io::Error> },
     /// The broker closed the connection, as it does when it cannot parse a request.
     #[error("{address} closed the connection")]
     Closed { address: String },
-    /// The broker did not respond in time.
     #[error("no response from {address} within {} s", .after.as_secs_f32())]
-    Timeout {
-        address: String,
-        /// The timeout that elapsed.
-        after: Duration,
-    },
+    Timeout { address: String, after: Duration },
     /// The response is not valid for the request.
     #[error("Kafka protocol error from {address}: {what}")]
-    Malformed {
-        address: String,
-        /// A description of the protocol violation.
-        what: String,
-    },
-    /// The broker does not support a required API version.
+    Malformed { address: String, what: String },
     #[error("the broker does not support a compatible version of {api}")]
     Unsupported { api: &'static str },
     /// The broker responded with an error code.
@@ -64,7 +55,7 @@ impl ClientError {
 
     /// True if a response exceeds the memory that the client has for it.
     pub fn is_oversized(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::FileTooLarge)
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::FileTooLarge)
     }
 
     /// Whether the broker is down, restarting or recovering, so that a later call may succeed.
@@ -74,10 +65,7 @@ impl ClientError {
             Self::Connect { .. } | Self::Io { .. } | Self::Closed { .. } | Self::Timeout { .. } => {
                 true
             }
-            Self::Broker { code, .. } => {
-                is_retriable(*code)
-                    || matches!(code, ErrorCode::KafkaStorageError | ErrorCode::NotCoordinator)
-            }
+            Self::Broker { code, .. } => TRANSIENT_CODES.contains(code),
             Self::Malformed { .. } | Self::Unsupported { .. } => false,
         }
     }
@@ -94,6 +82,11 @@ impl ClientError {
         self.is_tls_failure() || self.code().is_some_and(|code| codes.contains(&code))
     }
 
+    /// Whether the transactional id has a newer producer.
+    pub fn is_fenced(&self) -> bool {
+        matches!(self.code(), Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch))
+    }
+
     /// Whether the connection failed, so that it is unknown whether a request took effect.
     pub fn is_disconnect(&self) -> bool {
         self.code().is_none() && self.is_transient()
@@ -104,30 +97,6 @@ impl ClientError {
         Self::Broker { what, code, message: None }
     }
 
-    /// A copy, for reporting the failure of a request for each of its partitions.
-    pub(super) fn duplicate(&self) -> Self {
-        let copy = |source: &io::Error| io::Error::new(source.kind(), source.to_string());
-        match self {
-            Self::Connect { address, source } => {
-                Self::Connect { address: address.clone(), source: copy(source) }
-            }
-            Self::Io { address, source } => {
-                Self::Io { address: address.clone(), source: copy(source) }
-            }
-            Self::Closed { address } => Self::Closed { address: address.clone() },
-            Self::Timeout { address, after } => {
-                Self::Timeout { address: address.clone(), after: *after }
-            }
-            Self::Malformed { address, what } => {
-                Self::Malformed { address: address.clone(), what: what.clone() }
-            }
-            Self::Unsupported { api } => Self::Unsupported { api },
-            Self::Broker { what, code, message } => {
-                Self::Broker { what: what.clone(), code: *code, message: message.clone() }
-            }
-        }
-    }
-
     /// Returns `Ok` for error code 0, and otherwise an error about `what`.
     pub(super) fn check(
         number: i16,
@@ -135,8 +104,7 @@ impl ClientError {
         what: impl FnOnce() -> String,
     ) -> Result<(), Self> {
         // An unknown code is still an error; report its number.
-        let code = ErrorCode::from_number(number);
-        match code {
+        match ErrorCode::from_number(number) {
             Some(ErrorCode::None) => Ok(()),
             Some(code) => {
                 let message = message.filter(|text| !text.is_empty()).map(str::to_owned);
@@ -149,15 +117,4 @@ impl ClientError {
             }),
         }
     }
-}
-
-/// Whether the error is temporary: a leader election or a coordinator load is in progress.
-fn is_retriable(code: ErrorCode) -> bool {
-    const RETRIABLE: [ErrorCode; 4] = [
-        ErrorCode::LeaderNotAvailable,
-        ErrorCode::NotLeaderOrFollower,
-        ErrorCode::CoordinatorLoadInProgress,
-        ErrorCode::CoordinatorNotAvailable,
-    ];
-    RETRIABLE.contains(&code)
 }

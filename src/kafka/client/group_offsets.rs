@@ -1,6 +1,7 @@
 //! OffsetFetch, OffsetCommit and OffsetDelete requests.
 
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -11,7 +12,6 @@ use kafka_protocol::messages::offset_delete_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
-use super::admin::topic_name;
 use super::groups::{group_id, group_label};
 use super::{Client, ClientError};
 
@@ -133,7 +133,7 @@ impl Client {
     ) -> Result<Vec<PartitionOutcome>, ClientError> {
         let version =
             self.connection.negotiate_version::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION)?;
-        let topics = by_topic(offsets, |entry| &entry.topic).map(|(topic, entries)| {
+        let topics = offsets.chunk_by(|a, b| a.topic == b.topic).map(|entries| {
             let partitions = entries.iter().map(|entry| {
                 let epoch =
                     if version >= LEADER_EPOCH_FROM { entry.leader_epoch.get() } else { -1 };
@@ -144,7 +144,7 @@ impl Client {
                     .with_committed_metadata(Some(Default::default()))
             });
             OffsetCommitRequestTopic::default()
-                .with_name(topic_name(topic))
+                .with_name(topic_name(&entries[0].topic))
                 .with_partitions(partitions.collect())
         });
         let request = OffsetCommitRequest::default()
@@ -154,12 +154,10 @@ impl Client {
             .with_topics(topics.collect());
         let response = self.connection.call(&request, version).await?;
         let results = response.topics.iter().flat_map(|topic| {
-            let name = topic.name.to_string();
-            topic.partitions.iter().map(move |partition| {
-                (name.clone(), partition.partition_index, partition.error_code)
-            })
+            let rows = topic.partitions.iter();
+            rows.map(|row| outcome(&topic.name, row.partition_index, row.error_code))
         });
-        Ok(outcomes(results))
+        Ok(sorted_outcomes(results.collect()))
     }
 
     /// Deletes committed offsets. A partition fails if a member subscribes to its topic.
@@ -168,12 +166,12 @@ impl Client {
         group: &str,
         partitions: &[(String, PartitionIndex)],
     ) -> Result<Vec<PartitionOutcome>, ClientError> {
-        let topics = by_topic(partitions, |(topic, _)| topic).map(|(topic, entries)| {
+        let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|entries| {
             let partitions = entries.iter().map(|(_, index)| {
                 OffsetDeleteRequestPartition::default().with_partition_index(index.get())
             });
             OffsetDeleteRequestTopic::default()
-                .with_name(topic_name(topic))
+                .with_name(topic_name(&entries[0].0))
                 .with_partitions(partitions.collect())
         });
         let request = OffsetDeleteRequest::default()
@@ -182,12 +180,10 @@ impl Client {
         let response = self.connection.call(&request, OFFSET_DELETE_VERSION).await?;
         ClientError::check(response.error_code, None, || group_label(group))?;
         let results = response.topics.iter().flat_map(|topic| {
-            let name = topic.name.to_string();
-            topic.partitions.iter().map(move |partition| {
-                (name.clone(), partition.partition_index, partition.error_code)
-            })
+            let rows = topic.partitions.iter();
+            rows.map(|row| outcome(&topic.name, row.partition_index, row.error_code))
         });
-        Ok(outcomes(results))
+        Ok(sorted_outcomes(results.collect()))
     }
 }
 
@@ -217,26 +213,15 @@ fn sorted_offsets(
     Ok(committed)
 }
 
-/// Groups consecutive entries of the same topic.
-fn by_topic<'a, T>(
-    entries: &'a [T],
-    topic: impl Fn(&T) -> &String + Copy + 'a,
-) -> impl Iterator<Item = (&'a str, &'a [T])> {
-    entries
-        .chunk_by(move |a, b| topic(a) == topic(b))
-        .map(move |run| (topic(&run[0]).as_str(), run))
-}
-
 /// Sorts the results by topic and partition, whatever their order in the response.
-fn outcomes(results: impl Iterator<Item = (String, i32, i16)>) -> Vec<PartitionOutcome> {
-    let mut outcomes: Vec<PartitionOutcome> = results.map(outcome).collect();
+fn sorted_outcomes(mut outcomes: Vec<PartitionOutcome>) -> Vec<PartitionOutcome> {
     outcomes.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     outcomes
 }
 
-fn outcome((topic, partition, code): (String, i32, i16)) -> PartitionOutcome {
+fn outcome(topic: &str, partition: i32, code: i16) -> PartitionOutcome {
     // An unknown code is still an error.
     let code = ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError);
-    let refused = Some(code).filter(|code| code.is_error());
-    PartitionOutcome { topic, partition: PartitionIndex::new(partition), refused }
+    let refused = code.is_error().then_some(code);
+    PartitionOutcome { topic: topic.to_owned(), partition: PartitionIndex::new(partition), refused }
 }

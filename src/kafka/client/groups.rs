@@ -51,11 +51,9 @@ pub enum GroupType {
     Consumer,
 }
 
-/// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     pub group: String,
-    /// The rebalance protocol.
     pub group_type: GroupType,
     /// The state, such as `Stable`.
     pub state: String,
@@ -128,9 +126,7 @@ impl Client {
     ) -> Result<GroupDescription, ClientError> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let response = self.connection.call(&request, CONSUMER_GROUP_DESCRIBE_VERSION).await?;
-        let Some(described) = response.groups.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
+        let described = self.connection.require(response.groups.first(), "group")?;
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || group_label(group))?;
         Ok(from_consumer_group(described))
@@ -142,15 +138,12 @@ impl Client {
     ) -> Result<GroupDescription, ClientError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let response = self.connection.call(&request, DESCRIBE_GROUPS_VERSION).await?;
-        let Some(described) = response.groups.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
+        let described = self.connection.require(response.groups.first(), "group")?;
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || group_label(group))?;
         if described.group_state.as_str() == DEAD {
             // Before version 6, a group that does not exist is reported as `Dead` without an error.
-            let code = ErrorCode::GroupIdNotFound;
-            return Err(ClientError::Broker { what: group_label(group), code, message: None });
+            return Err(ClientError::refused(group_label(group), ErrorCode::GroupIdNotFound));
         }
         from_classic_group(described).map_err(|damage| self.connection.malformed(damage))
     }
@@ -159,9 +152,7 @@ impl Client {
     pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let response = self.connection.call(&request, DELETE_GROUPS_VERSION).await?;
-        let Some(result) = response.results.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
+        let result = self.connection.require(response.results.first(), "group")?;
         ClientError::check(result.error_code, None, || group_label(group))
     }
 }

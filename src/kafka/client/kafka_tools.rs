@@ -2,20 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use highwater_kafka::codec;
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ConsumerGroupDescribeRequest, CreateTopicsRequest,
-    ListConfigResourcesRequest,
+    ApiVersionsRequest, ConsumerGroupDescribeRequest, ListConfigResourcesRequest,
 };
 
-use super::admin::{CHANGE_TIMEOUT_MS, topic_name};
 use super::groups::CONSUMER_GROUP_DESCRIBE_VERSION;
 use super::{Client, ClientError};
 
-const CREATE_TOPICS_VERSION: i16 = 7;
 /// The first version that lists anything but client metrics subscriptions.
 const LIST_CONFIG_RESOURCES_VERSION: i16 = 1;
 const CLIENT_METRICS_RESOURCE: i8 = 16;
@@ -28,40 +21,6 @@ impl Client {
         ClientError::check(response.error_code, None, || "ApiVersions request".to_owned())?;
         let apis = response.api_keys.iter();
         Ok(apis.map(|api| (api.api_key, (api.min_version, api.max_version))).collect())
-    }
-
-    /// Creates a topic whose partitions have the given `replicas`, as node ids.
-    pub async fn create_assigned_topic(
-        &mut self,
-        name: &str,
-        replicas: &[Vec<i32>],
-        configs: &[(String, String)],
-    ) -> Result<(), ClientError> {
-        let assignments = (0..).zip(replicas).map(|(index, nodes)| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(index)
-                .with_broker_ids(nodes.iter().map(|node| (*node).into()).collect())
-        });
-        let configs = configs.iter().map(|(key, value)| {
-            CreatableTopicConfig::default()
-                .with_name(codec::text(key))
-                .with_value(Some(codec::text(value)))
-        });
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments(assignments.collect())
-            .with_configs(configs.collect());
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(CHANGE_TIMEOUT_MS);
-        let response = self.connection.call(&request, CREATE_TOPICS_VERSION).await?;
-        let Some(result) = response.topics.first() else {
-            return Err(self.connection.malformed("the response contains no topic"));
-        };
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || format!("topic {name}"))
     }
 
     /// The groups that have dynamic configs (KIP-1142); none if the broker cannot list them.

@@ -38,7 +38,7 @@ mod topic;
 mod transactions;
 mod users;
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
@@ -103,7 +103,7 @@ impl Client {
         requested: &[PartitionIndex],
         responded: impl Iterator<Item = PartitionIndex>,
     ) -> Result<(), ClientError> {
-        if responded.collect::<BTreeSet<_>>() == requested.iter().copied().collect() {
+        if responded.collect::<HashSet<_>>() == requested.iter().copied().collect() {
             return Ok(());
         }
         Err(self.connection.malformed("the response does not match the requested partitions"))

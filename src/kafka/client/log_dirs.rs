@@ -1,13 +1,13 @@
 //! DescribeLogDirs and AlterReplicaLogDirs requests.
 
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
-use super::admin::topic_name;
 use super::{Client, ClientError};
 
 const DESCRIBE_VERSION: i16 = 4;
@@ -24,7 +24,6 @@ pub struct LogDirDescription {
     pub total_bytes: Option<i64>,
     /// The free space on the volume in bytes, if reported.
     pub usable_bytes: Option<i64>,
-    /// The partitions stored in the directory.
     pub partitions: Vec<PlacedPartition>,
 }
 
@@ -42,7 +41,6 @@ pub struct PlacedPartition {
 }
 
 impl Client {
-    /// Describes all log directories of the broker.
     pub async fn describe_log_dirs(&mut self) -> Result<Vec<LogDirDescription>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let response = self.connection.call(&request, DESCRIBE_VERSION).await?;
@@ -74,7 +72,6 @@ impl Client {
 }
 
 fn directory(result: &DescribeLogDirsResult) -> LogDirDescription {
-    let known = |bytes: i64| (bytes >= 0).then_some(bytes);
     let mut partitions: Vec<_> = result
         .topics
         .iter()
@@ -92,8 +89,8 @@ fn directory(result: &DescribeLogDirsResult) -> LogDirDescription {
     LogDirDescription {
         path: result.log_dir.to_string(),
         offline: result.error_code != ErrorCode::None.number(),
-        total_bytes: known(result.total_bytes),
-        usable_bytes: known(result.usable_bytes),
+        total_bytes: (result.total_bytes >= 0).then_some(result.total_bytes),
+        usable_bytes: (result.usable_bytes >= 0).then_some(result.usable_bytes),
         partitions,
     }
 }

@@ -51,7 +51,7 @@ impl Client {
             let listeners = nodes.flat_map(|node| &node.listeners);
             QuorumReplica {
                 id: state.replica_id.0,
-                directory_id: Uuid::from_bytes(state.replica_directory_id.into_bytes()),
+                directory_id: codec::id_from_wire(state.replica_directory_id),
                 log_end_offset: state.log_end_offset,
                 fetched_ms: state.last_fetch_timestamp,
                 caught_up_ms: state.last_caught_up_timestamp,

@@ -1,5 +1,6 @@
 //! Admin requests for share groups (KIP-932).
 
+use highwater_kafka::codec::topic_name;
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -13,7 +14,6 @@ use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
 };
 
-use super::admin::topic_name;
 use super::groups::{group_id, group_label};
 use super::{Client, ClientError, PartitionKey};
 
@@ -61,9 +61,7 @@ impl Client {
     ) -> Result<ShareGroupDescription, ClientError> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let response = self.connection.call(&request, DESCRIBE_VERSION).await?;
-        let Some(described) = response.groups.first() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
+        let described = self.connection.require(response.groups.first(), "group")?;
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || group_label(group))?;
         let mut members: Vec<_> = described.members.iter().map(from_member).collect();
@@ -158,9 +156,7 @@ impl Client {
         let response = self.connection.call(&request, DELETE_OFFSETS_VERSION).await?;
         let message = response.error_message.as_deref();
         ClientError::check(response.error_code, message, || group_label(group))?;
-        let Some(result) = response.responses.first() else {
-            return Err(self.connection.malformed("the response contains no topic"));
-        };
+        let result = self.connection.require(response.responses.first(), "topic")?;
         let message = result.error_message.as_deref();
         ClientError::check(result.error_code, message, || format!("topic {topic}"))
     }

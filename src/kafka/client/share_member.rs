@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_env::{Random, SystemRandom};
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
 use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest};
 
-use super::admin::topic_name;
 use super::groups::{group_id, group_label};
-use super::{Client, ClientError, Cluster, Deadline, Route, TopicDescription, Topics};
+use super::{
+    Client, ClientError, Cluster, Deadline, PartitionDescription, Route, TopicDescription, Topics,
+};
 
 const HEARTBEAT_VERSION: i16 = 1;
 const FETCH_BYTES: i32 = 8 << 20;
@@ -94,13 +96,9 @@ impl ShareMember {
             let described = self.cluster.describe(Topics::Named(&[&self.topic.name])).await?;
             self.topic = described.topics.into_iter().next().unwrap_or_else(|| self.topic.clone());
         }
-        let assigned = self
-            .topic
-            .partitions
-            .iter()
-            .filter(|partition| self.assigned.contains(&partition.index));
-        let mut leaders: Vec<i32> =
-            assigned.map(|partition| partition.leader).filter(|id| *id >= 0).collect();
+        let mut leaders =
+            Vec::from_iter(self.assigned_partitions().map(|partition| partition.leader));
+        leaders.retain(|id| *id >= 0);
         leaders.sort_unstable();
         leaders.dedup();
         Ok(leaders)
@@ -113,13 +111,8 @@ impl ShareMember {
         records_max: i32,
         wait: Duration,
     ) -> Result<Vec<Acquired>, ClientError> {
-        let led = self
-            .topic
-            .partitions
-            .iter()
-            .filter(|partition| partition.leader == broker)
-            .map(|partition| partition.index);
-        let partitions = led.filter(|index| self.assigned.contains(index)).collect();
+        let led = self.assigned_partitions().filter(|partition| partition.leader == broker);
+        let partitions = led.map(|partition| partition.index).collect();
         // After a failure the next fetch starts a new session.
         let mut session = self.sessions.remove(&broker).unwrap_or_default();
         let request = self
@@ -170,6 +163,10 @@ impl ShareMember {
         result
     }
 
+    fn assigned_partitions(&self) -> impl Iterator<Item = &PartitionDescription> {
+        self.topic.partitions.iter().filter(|partition| self.assigned.contains(&partition.index))
+    }
+
     async fn heartbeat(&mut self, epoch: i32) -> Result<(), ClientError> {
         let request = ShareGroupHeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
@@ -188,18 +185,15 @@ impl ShareMember {
         let interval_ms = response.heartbeat_interval_ms.unsigned_abs();
         self.next_heartbeat = Deadline::after(Duration::from_millis(interval_ms.into()));
         if let Some(assignment) = response.assignment {
-            self.assigned = assignment
-                .topic_partitions
-                .into_iter()
-                .flat_map(|topic| topic.partitions)
-                .collect();
+            let topics = assignment.topic_partitions.into_iter();
+            self.assigned = topics.flat_map(|topic| topic.partitions).collect();
         }
         Ok(())
     }
 
     /// Builds the request that acknowledges, and changes the session to `partitions`.
     fn request(&self, session: &mut Session, partitions: Vec<i32>) -> ShareFetchRequest {
-        let topic_id = uuid::Uuid::from_bytes(self.topic.id.to_bytes());
+        let topic_id = codec::id_to_wire(self.topic.id);
         let mut verdicts = std::mem::take(&mut session.verdicts);
         for index in &partitions {
             verdicts.entry(*index).or_default();

@@ -18,9 +18,7 @@ impl Client {
         let request = DescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
         let response: DescribeResponse =
             self.connection.call_declared(API_KEY, API_NAME, &request, VERSION_MAX).await?;
-        let Some(described) = response.groups.into_iter().next() else {
-            return Err(self.connection.malformed("the response contains no group"));
-        };
+        let described = self.connection.require(response.groups.into_iter().next(), "group")?;
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || group_label(group))?;
         Ok(described)

@@ -3,7 +3,7 @@
 //! All requests go to the connected broker. In a cluster it knows only the transactions that it
 //! coordinates and the producers of the partitions that it leads.
 
-use highwater_kafka::codec;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{
     Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
     TransactionMarker, TransactionResult,
@@ -19,7 +19,6 @@ use kafka_protocol::messages::{
     TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::admin::topic_name;
 use super::{Client, ClientError};
 
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
@@ -125,9 +124,8 @@ impl Client {
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(vec![TransactionalId(codec::text(id))]);
         let response = self.connection.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
-        let Some(described) = response.transaction_states.first() else {
-            return Err(self.connection.malformed("the response contains no transactional id"));
-        };
+        let described =
+            self.connection.require(response.transaction_states.first(), "transactional id")?;
         ClientError::check(described.error_code, None, || format!("transactional id {id}"))?;
         Ok(description(described))
     }
@@ -143,10 +141,8 @@ impl Client {
             .with_partition_indexes(vec![partition.get()]);
         let request = DescribeProducersRequest::default().with_topics(vec![requested]);
         let response = self.connection.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
-        let partitions = response.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(described) = partitions else {
-            return Err(self.connection.malformed("the response contains no partition"));
-        };
+        let found = response.topics.first().and_then(|topic| topic.partitions.first());
+        let described = self.connection.require(found, "partition")?;
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || format!("{topic}-{partition}"))?;
         Ok(active_producers(described))
@@ -171,9 +167,9 @@ impl Client {
         let request = WriteTxnMarkersRequest::default().with_markers(vec![written]);
         let response = self.connection.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
         let topics = response.markers.first().and_then(|marker| marker.topics.first());
-        let Some(result) = topics.and_then(|topic| topic.partitions.first()) else {
-            return Err(self.connection.malformed("the response contains no partition"));
-        };
+        let result = self
+            .connection
+            .require(topics.and_then(|topic| topic.partitions.first()), "partition")?;
         ClientError::check(result.error_code, None, || format!("{topic}-{partition}"))
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn time_lag(
             bytes_max: FETCH_BYTES,
             isolation: Isolation::ReadUncommitted,
         };
-        let (fetched, _) = cluster.fetch(from).await?;
+        let fetched = cluster.fetch(from).await?.fetched;
         let Some((_, stored)) = scan(&fetched.records).next() else { break };
         // An unreadable batch is skipped; reporting it is the job of the consumer.
         let records = record::read(&stored).unwrap_or_default();

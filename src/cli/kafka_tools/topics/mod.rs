@@ -12,7 +12,7 @@ use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::kafka_tools::{Tool, block_on, topic_pattern};
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{Cluster, NewTopic, Route, TopicDescription, Topics};
+use highwater_kafka_client::{Cluster, NewTopic, TopicDescription, Topics};
 use highwater_types::Uuid;
 
 use super::{ZOOKEEPER, admin_config, names_zookeeper};
@@ -156,13 +156,7 @@ async fn create(flags: &Flags, config: &ClientConfig, out: &mut dyn Write) -> Re
         NewTopic { name, partitions, replication_factor, configs: &configs, validate_only: false };
     let created = match &replicas {
         None => cluster.create_topic(&topic).await,
-        Some(replicas) => {
-            cluster
-                .on(Route::Controller, async |client| {
-                    client.create_assigned_topic(name, replicas, &configs).await
-                })
-                .await
-        }
+        Some(replicas) => cluster.create_assigned_topic(&topic, replicas).await,
     };
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {name}.")?),

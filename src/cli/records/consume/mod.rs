@@ -16,9 +16,7 @@ use clap::{Args, ValueEnum};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
-use highwater_kafka_client::{
-    Cluster, FetchFrom, FetchedPartition, GroupType, Subscription, Topics,
-};
+use highwater_kafka_client::{Cluster, FetchFrom, GroupType, Subscription, Topics};
 use highwater_log::Isolation;
 use highwater_types::Offset;
 
@@ -282,11 +280,10 @@ async fn catch_up(
             bytes_max: FETCH_BYTES,
             isolation,
         };
-        let (fetched, aborted) = cluster.fetch(from).await?;
+        let response = cluster.fetch(from).await?;
         // A throttled response has no high watermark.
-        let is_complete = fetched.high_watermark >= range.end;
-        let decoded = decode(FetchedPartition { offset, fetched, aborted }, range.end);
-        let mut decoded = decoded.map_err(CommandError::Failed)?;
+        let is_complete = response.fetched.high_watermark >= range.end;
+        let mut decoded = decode(response, range.end).map_err(CommandError::Failed)?;
         if let Some(StartPosition::Time(until)) = arguments.until {
             decoded.records.retain(|record| record.timestamp < until);
         }

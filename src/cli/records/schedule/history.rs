@@ -26,16 +26,15 @@ pub(crate) async fn scheduled_records(
     let mut history = ScheduleHistory::new(partition, start, selection).within(window);
     while history.next_offset() < end {
         let offset = history.next_offset();
-        let (fetched, _) = cluster
-            .fetch(FetchFrom {
-                topic,
-                partition,
-                offset,
-                wait: Duration::ZERO,
-                bytes_max: FETCH_BYTES,
-                isolation,
-            })
-            .await?;
+        let from = FetchFrom {
+            topic,
+            partition,
+            offset,
+            wait: Duration::ZERO,
+            bytes_max: FETCH_BYTES,
+            isolation,
+        };
+        let fetched = cluster.fetch(from).await?.fetched;
         // The broker delays the next request of a client that it has throttled.
         let is_throttled = fetched.high_watermark.get() < 0;
         if fetched.records.is_empty() && !is_throttled {

@@ -25,6 +25,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Creates a topic whose partitions have the given `replicas`, as node ids.
+    pub async fn create_assigned_topic(
+        &mut self,
+        topic: &NewTopic<'_>,
+        replicas: &[Vec<i32>],
+    ) -> Result<(), ClientError> {
+        self.on(Route::Controller, async |client| client.send_create_topic(topic, replicas).await)
+            .await
+    }
+
     /// Deletes a topic with all its records.
     pub async fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
         self.on(Route::Controller, async |client| client.delete_topic(name).await).await?;
@@ -77,7 +87,7 @@ impl Cluster {
     async fn await_partition_count(&mut self, topic: &str, expected: impl Fn(usize) -> bool) {
         let count = async |client: &mut Client| match client.describe(Topics::Named(&[topic])).await
         {
-            Ok(cluster) => Ok(cluster.topics.iter().map(|topic| topic.partitions.len()).sum()),
+            Ok(cluster) => Ok(cluster.partitions().count()),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(0),
             Err(error) => Err(error),
         };

@@ -193,7 +193,7 @@ impl Fetcher {
             };
             let (client, outcomes) = request.await.unwrap_or_else(|error| {
                 let failed =
-                    positions.iter().map(|position| (position.key.clone(), Err(error.duplicate())));
+                    positions.iter().map(|position| (position.key.clone(), Err(error.clone())));
                 (None, failed.collect())
             });
             Completed::Request { address, client, positions, outcomes }

@@ -70,7 +70,7 @@ impl Cluster {
                 };
                 if let Err(error) = outcome {
                     is_batch_too_large |= batch_size > 1 && !error.is_transient();
-                    failed.extend(unread.into_iter().map(|group| (group, error.duplicate())));
+                    failed.extend(unread.into_iter().map(|group| (group, error.clone())));
                 }
             }
             pending.clear();
@@ -112,7 +112,7 @@ impl Cluster {
         let mut find = async |client: &mut Client| client.coordinators(&keys).await;
         let found = match self.once(Route::Any, &mut find).await {
             Ok(found) => found,
-            Err(error) => keys.iter().map(|_| Err(error.duplicate())).collect(),
+            Err(error) => keys.iter().map(|_| Err(error.clone())).collect(),
         };
         for (&group, found) in unknown.iter().zip(found) {
             match found {

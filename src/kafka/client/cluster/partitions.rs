@@ -9,8 +9,9 @@ use highwater_types::{Offset, PartitionIndex, TransactionMarker};
 
 use super::routing::take_open;
 use super::{Cluster, Route};
-use crate::data::Aborted;
-use crate::{ActiveProducer, Client, ClientError, FetchFrom, Fetched, ListedPartition, OffsetAt};
+use crate::{
+    ActiveProducer, Client, ClientError, FetchFrom, FetchedPartition, ListedPartition, OffsetAt,
+};
 
 /// A result for each of several partitions.
 pub(super) type PerPartition<T> = Vec<(PartitionIndex, Result<T, ClientError>)>;
@@ -34,7 +35,7 @@ impl Cluster {
         isolation: Isolation,
     ) -> Vec<ListedPartition> {
         self.on_leaders(topic, partitions, Repeat::Safe, async |client, led| {
-            client.list_offsets_request(topic, led, at, isolation).await
+            client.list_offsets(topic, led, at, isolation).await
         })
         .await
     }
@@ -47,8 +48,11 @@ impl Cluster {
         at: OffsetAt,
         isolation: Isolation,
     ) -> Result<BTreeMap<PartitionIndex, Offset>, ClientError> {
-        let listed = self.list_offsets(topic, partitions, at, isolation).await.into_iter();
-        listed.map(|(partition, result)| Ok((partition, result?.offset))).collect()
+        let mut offsets = BTreeMap::new();
+        for (partition, result) in self.list_offsets(topic, partitions, at, isolation).await {
+            offsets.insert(partition, result?.offset);
+        }
+        Ok(offsets)
     }
 
     /// Deletes the records below an offset in each partition, and returns the new log start
@@ -66,10 +70,9 @@ impl Cluster {
         .await
     }
 
-    /// Fetches from one partition, and returns the records and the aborted transactions among them.
-    pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<(Fetched, Aborted), ClientError> {
+    pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<FetchedPartition, ClientError> {
         let route = Route::Leader(from.topic, from.partition);
-        self.on(route, async |client| client.fetch_with_aborted(from).await).await
+        self.on(route, async |client| client.fetch_partition(from).await).await
     }
 
     /// Lists the active producers of a partition, sorted by producer id.
@@ -137,8 +140,7 @@ impl Cluster {
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         let mut unroutable = Vec::new();
         for &partition in partitions {
-            let loaded = loaded.as_ref().map_err(ClientError::duplicate);
-            match loaded.and_then(|()| self.leader_address(topic, partition)) {
+            match loaded.clone().and_then(|()| self.leader_address(topic, partition)) {
                 Ok(address) => by_leader.entry(address).or_default().push(partition),
                 Err(error) => unroutable.push((partition, error)),
             }
@@ -172,7 +174,7 @@ impl Cluster {
                     self.release(client, None);
                     all.extend(results);
                 }
-                Err(error) => all.extend(led.iter().map(|index| (*index, Err(error.duplicate())))),
+                Err(error) => all.extend(led.iter().map(|index| (*index, Err(error.clone())))),
             }
         }
         all

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_types::{PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
-use kafka_protocol::messages::InitProducerIdRequest;
+use kafka_protocol::messages::{InitProducerIdRequest, TransactionalId};
 
 use super::partitions::Repeat;
 use super::{Cluster, Route, Transactions};
-use crate::{Acks, Client, ClientError};
+use crate::{Acks, Client, ClientError, Coordinated};
 
-pub(super) const INIT_PRODUCER_ID_VERSION: i16 = 4;
+const INIT_PRODUCER_ID_VERSION: i16 = 4;
 
 /// The header fields of the next batch of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,8 @@ impl Producer {
     pub async fn new(mut cluster: Cluster, topic: &str, acks: Acks) -> Result<Self, ClientError> {
         let mut id = None;
         if acks == Acks::All && cluster.has_several_brokers {
-            id = Some(cluster.on(Route::Any, init_producer_id).await?);
+            let init = async |client: &mut Client| init_producer_id(client, None, i32::MAX).await;
+            id = Some(cluster.on(Route::Any, init).await?);
         }
         Ok(Self {
             cluster,
@@ -85,7 +86,7 @@ impl Producer {
             && let Err(error) =
                 transactions.add_partitions(&mut self.cluster, topic, &partitions).await
         {
-            return partitions.into_iter().map(|index| (index, Err(error.duplicate()))).collect();
+            return partitions.into_iter().map(|index| (index, Err(error.clone()))).collect();
         }
         let transactional_id = self.transactions.as_ref().map(|transactions| &transactions.id);
         let call = async |client: &mut Client, led: &[PartitionIndex]| {
@@ -107,12 +108,20 @@ impl Producer {
     }
 }
 
-async fn init_producer_id(client: &mut Client) -> Result<ProducerIdAndEpoch, ClientError> {
+/// Without a transactional id, the producer is only idempotent.
+pub(super) async fn init_producer_id(
+    client: &mut Client,
+    id: Option<&TransactionalId>,
+    timeout_ms: i32,
+) -> Result<ProducerIdAndEpoch, ClientError> {
     let request = InitProducerIdRequest::default()
-        .with_transactional_id(None)
-        .with_transaction_timeout_ms(i32::MAX);
+        .with_transactional_id(id.cloned())
+        .with_transaction_timeout_ms(timeout_ms);
     let response = client.connection.call(&request, INIT_PRODUCER_ID_VERSION).await?;
-    ClientError::check(response.error_code, None, || "requesting a producer id".to_owned())?;
+    ClientError::check(response.error_code, None, || match id {
+        Some(id) => Coordinated::Transactions(id).to_string(),
+        None => "requesting a producer id".to_owned(),
+    })?;
     let epoch = ProducerEpoch::new(response.producer_epoch);
     Ok(ProducerIdAndEpoch { id: ProducerId::new(response.producer_id.0), epoch })
 }

@@ -1,22 +1,19 @@
 //! The transactions of one producer. They have version 1, which every broker supports: partitions
 //! and groups are added by requests of their own, and the epoch stays.
 
-use highwater_kafka::{ErrorCode, codec};
-use highwater_types::{
-    PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionResult,
-};
+use highwater_kafka::codec::{self, topic_name};
+use highwater_types::{PartitionIndex, ProducerIdAndEpoch, TransactionResult};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId,
-    InitProducerIdRequest, TransactionalId, TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId, TransactionalId,
+    TxnOffsetCommitRequest,
 };
 
-use super::producer::INIT_PRODUCER_ID_VERSION;
+use super::producer::init_producer_id;
 use super::{Cluster, Route};
-use crate::admin::topic_name;
 use crate::groups::group_label;
 use crate::{Client, ClientError, CommittedOffset, Coordinated};
 
@@ -38,16 +35,9 @@ impl Transactions {
         timeout_ms: i32,
     ) -> Result<Self, ClientError> {
         let id = TransactionalId(codec::text(id));
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(id.clone()))
-            .with_transaction_timeout_ms(timeout_ms);
-        let call = async |client: &mut Client| {
-            let response = client.connection.call(&request, INIT_PRODUCER_ID_VERSION).await?;
-            check(&id, response.error_code).map(|()| response)
-        };
-        let response = cluster.on(route(&id), call).await?;
-        let epoch = ProducerEpoch::new(response.producer_epoch);
-        let producer = ProducerIdAndEpoch { id: ProducerId::new(response.producer_id.0), epoch };
+        let init =
+            async |client: &mut Client| init_producer_id(client, Some(&id), timeout_ms).await;
+        let producer = cluster.on(route(&id), init).await?;
         Ok(Self { id, producer })
     }
 
@@ -130,13 +120,6 @@ impl Transactions {
         // A retry succeeds only once the transaction is complete. The outcome stands anyway.
         let _ = cluster.on(route(&self.id), call).await;
         Ok(())
-    }
-}
-
-impl ClientError {
-    /// Whether the transactional id has a newer producer.
-    pub fn is_fenced(&self) -> bool {
-        matches!(self.code(), Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch))
     }
 }
 

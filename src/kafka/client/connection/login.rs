@@ -101,7 +101,7 @@ impl Connection {
         version_max: i16,
     ) -> Result<R::Response, ClientError> {
         let version = self.negotiate_version::<R>(version_max)?;
-        self.exchange(R::KEY, version, request, Duration::ZERO).await
+        self.exchange(request, version, Duration::ZERO).await
     }
 
     fn login_error(&self, code: ErrorCode, reason: impl Into<String>) -> ClientError {

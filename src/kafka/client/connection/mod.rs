@@ -5,7 +5,6 @@ mod pipeline;
 mod transport;
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use highwater_security::ClientSecurity;
 use highwater_security::tls::ClientTls;
 use highwater_types::wire::{self, Malformed, Reader, Wire};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 
 use self::login::Session;
 use self::transport::{
@@ -119,7 +118,7 @@ impl Connection {
         };
         Err(ClientError::Connect {
             address: args.address.to_owned(),
-            source: io::Error::other(cause),
+            source: io::Error::other(cause).into(),
         })
     }
 
@@ -131,7 +130,7 @@ impl Connection {
         let address = args.address.to_owned();
         let transport = match timeout(args.timeout, Transport::open(args.address, tls)).await {
             Ok(Ok(transport)) => transport,
-            Ok(Err(source)) => return Err(ClientError::Connect { address, source }),
+            Ok(Err(error)) => return Err(ClientError::Connect { address, source: error.into() }),
             Err(_) => return Err(ClientError::Timeout { address, after: args.timeout }),
         };
         let mut connection = Self {
@@ -173,7 +172,7 @@ impl Connection {
     ) -> Result<R::Response, ClientError> {
         let version = self.negotiate_version::<R>(version_max)?;
         self.renew_session().await?;
-        self.exchange(R::KEY, version, request, broker_wait).await
+        self.exchange(request, version, broker_wait).await
     }
 
     /// Like [`Connection::call`], for messages that are declared with `wire_structs!`. All their
@@ -214,7 +213,7 @@ impl Connection {
         broker_wait: Duration,
     ) -> Result<Bytes, ClientError> {
         self.renew_session().await?;
-        let frame = self.frame(R::KEY, version, request)?;
+        let frame = self.frame(request, version)?;
         self.roundtrip(&frame, R::Response::header_version(version), broker_wait).await
     }
 
@@ -226,7 +225,7 @@ impl Connection {
     ) -> Result<(), ClientError> {
         let version = self.negotiate_version::<R>(version_max)?;
         self.renew_session().await?;
-        let frame = self.frame(R::KEY, version, request)?;
+        let frame = self.frame(request, version)?;
         self.write(&frame).await
     }
 
@@ -268,19 +267,20 @@ impl Connection {
         ClientError::Malformed { address: self.address.clone(), what: what.into() }
     }
 
+    /// Fails if a response lacks its result for the `subject` of the request, such as "topic".
+    pub(super) fn require<T>(&self, result: Option<T>, subject: &str) -> Result<T, ClientError> {
+        result.ok_or_else(|| self.malformed(format!("the response contains no {subject}")))
+    }
+
     /// Sends ApiVersions version 3. A broker that does not support it responds in version 0
     /// (KIP-511).
     async fn request_api_versions(&mut self) -> Result<VersionRanges, ClientError> {
         const VERSION: i16 = 3;
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("highwater"))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let key = ApiVersionsRequest::KEY;
-        let frame = self.frame(key, VERSION, &request)?;
+        let frame = self.frame(&api_versions_request(), VERSION)?;
         let mut body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
         let is_flexible = !body.starts_with(&ErrorCode::UnsupportedVersion.number().to_be_bytes());
         if !is_flexible {
-            let frame = self.frame(key, 0, &ApiVersionsRequest::default())?;
+            let frame = self.frame(&ApiVersionsRequest::default(), 0)?;
             body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
         }
         let response = read_api_versions(&mut Reader::new(&body, is_flexible));
@@ -289,17 +289,16 @@ impl Connection {
         Ok(versions)
     }
 
-    async fn exchange<M: Encodable + HeaderVersion, A: Decodable + HeaderVersion>(
+    async fn exchange<R: Request>(
         &mut self,
-        key: i16,
+        request: &R,
         version: i16,
-        request: &M,
         broker_wait: Duration,
-    ) -> Result<A, ClientError> {
-        let frame = self.frame(key, version, request)?;
-        let body = self.roundtrip(&frame, A::header_version(version), broker_wait).await?;
-        let body = self.guard(key, version, A::header_version(version) >= 1, body)?;
-        self.decode(body, version)
+    ) -> Result<R::Response, ClientError> {
+        let frame = self.frame(request, version)?;
+        let body =
+            self.roundtrip(&frame, R::Response::header_version(version), broker_wait).await?;
+        self.decode::<R>(body, version)
     }
 
     /// Checks the counts in a body for which the guard has a layout, and charges its decoded form.
@@ -324,19 +323,17 @@ impl Connection {
         Ok(charged(body, Some(permit)))
     }
 
-    fn decode<A: Decodable>(&self, mut body: Bytes, version: i16) -> Result<A, ClientError> {
-        A::decode(&mut body, version).map_err(|error| self.malformed(format!("{error:#}")))
+    fn decode<R: Request>(&self, body: Bytes, version: i16) -> Result<R::Response, ClientError> {
+        let is_flexible = R::Response::header_version(version) >= 1;
+        let mut body = self.guard(R::KEY, version, is_flexible, body)?;
+        R::Response::decode(&mut body, version)
+            .map_err(|error| self.malformed(format!("{error:#}")))
     }
 
     /// Encodes a request with its length prefix and header.
-    fn frame<M: Encodable + HeaderVersion>(
-        &mut self,
-        key: i16,
-        version: i16,
-        message: &M,
-    ) -> Result<BytesMut, ClientError> {
-        let mut frame = self.frame_header(key, version, M::header_version(version) >= 2);
-        message
+    fn frame<R: Request>(&mut self, request: &R, version: i16) -> Result<BytesMut, ClientError> {
+        let mut frame = self.frame_header(R::KEY, version, R::header_version(version) >= 2);
+        request
             .encode(&mut frame, version)
             .map_err(|error| self.malformed(format!("cannot encode the request: {error:#}")))?;
         self.with_length(frame)
@@ -420,16 +417,22 @@ impl Connection {
         if let Some(source) = tls_failure(&source)
             && self.versions.is_empty()
         {
-            return ClientError::Connect { address, source };
+            return ClientError::Connect { address, source: source.into() };
         }
         match source.kind() {
             _ if is_closed(&source) => ClientError::Closed { address },
             io::ErrorKind::InvalidData => {
                 ClientError::Malformed { address, what: source.to_string() }
             }
-            _ => ClientError::Io { address, source },
+            _ => ClientError::Io { address, source: source.into() },
         }
     }
+}
+
+pub(super) fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("highwater"))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
 /// Reads the error code and the version range of each API. The generated decoder would also read

@@ -21,7 +21,7 @@ impl Connection {
         let mut frames = BytesMut::new();
         self.in_flight = 0;
         for request in requests {
-            frames.extend_from_slice(&self.frame(R::KEY, version, &request)?);
+            frames.extend_from_slice(&self.frame(&request, version)?);
             self.in_flight += 1;
         }
         self.unsent = frames.freeze();
@@ -34,8 +34,7 @@ impl Connection {
         version: i16,
     ) -> Result<R::Response, ClientError> {
         let body = self.receive_undecoded::<R>(version).await?;
-        let is_flexible = R::Response::header_version(version) >= 1;
-        self.decode(self.guard(R::KEY, version, is_flexible, body)?, version)
+        self.decode::<R>(body, version)
     }
 
     /// Returns the body of the next response of the pipeline.

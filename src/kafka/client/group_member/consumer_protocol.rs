@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_env::{Random, SystemRandom};
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::PartitionIndex;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 
 use super::Member;
-use crate::admin::topic_name;
 use crate::groups::{group_id, group_label};
 use crate::{ClientError, PartitionKey, Route, Topics};
 
@@ -44,8 +44,7 @@ impl Member {
         self.consumer_group_heartbeat().await?;
         let mut assigned = Vec::new();
         for topic in self.cluster.describe(Topics::All).await?.topics {
-            let indexes =
-                self.reconciliation.owned.get(&uuid::Uuid::from_bytes(topic.id.to_bytes()));
+            let indexes = self.reconciliation.owned.get(&codec::id_to_wire(topic.id));
             let indexes = indexes.into_iter().flatten();
             assigned.extend(indexes.map(|index| (topic.name.clone(), PartitionIndex::new(*index))));
         }

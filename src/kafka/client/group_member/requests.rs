@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::wire::{Malformed, Reader, StructWriter};
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -17,7 +18,6 @@ use kafka_protocol::messages::{
 };
 
 use super::assignor::Assignor;
-use crate::admin::topic_name;
 use crate::assignment::assigned_partitions;
 use crate::groups::{CONSUMER_PROTOCOL, group_id, group_label};
 use crate::{Client, ClientError, PartitionKey};

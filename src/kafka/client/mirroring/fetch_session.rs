@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_kafka::{ErrorCode, codec};
+use highwater_kafka::ErrorCode;
+use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
 use super::fetch_response::{self, FLEXIBLE_FROM, FollowedRecords, Head, TOPIC_IDS_FROM, TopicKey};
-use crate::admin::topic_name;
 use crate::{Client, ClientError};
 
 /// The first version that checks the leader epoch, of Kafka 2.1.

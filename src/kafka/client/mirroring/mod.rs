@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
+use highwater_kafka::codec::topic_name;
 use highwater_types::{LeaderEpoch, Offset, TopicPartition};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
@@ -17,7 +18,6 @@ use kafka_protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 pub use self::fetch_response::FollowedRecords;
 pub use self::fetch_session::{FetchLimits, FetchSession, Position};
-use super::admin::topic_name;
 use super::data::LIST_OFFSETS_VERSION;
 use super::{Client, ClientError, OffsetAt};
 

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
-use highwater_kafka_client::{
-    ClientError, Cluster, ClusterDescription, FetchFrom, FetchedPartition, OffsetAt,
-};
+use highwater_kafka_client::{ClientError, Cluster, ClusterDescription, FetchFrom, OffsetAt};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
 
@@ -136,11 +134,10 @@ impl<'a> RangeReader<'a> {
                 bytes_max: FETCH_BYTES,
                 isolation,
             };
-            let (fetched, aborted) = cluster.fetch(from).await?;
+            let response = cluster.fetch(from).await?;
             // The broker delays the next request of a client that it has throttled.
-            let is_throttled = fetched.high_watermark == Offset::NONE;
-            let decoded = decode(FetchedPartition { offset, fetched, aborted }, self.remaining.end);
-            let decoded = decoded.map_err(CommandError::Failed)?;
+            let is_throttled = response.fetched.high_watermark == Offset::NONE;
+            let decoded = decode(response, self.remaining.end).map_err(CommandError::Failed)?;
             if decoded.next_offset > offset {
                 self.remaining.start = decoded.next_offset;
                 return Ok(Some(decoded));
