@@ -14,7 +14,7 @@ use highwater_cli_base::datetime::{format_timestamp, parse_duration};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ClientError, Cluster, Route};
+use highwater_kafka_client::{ClientError, Cluster};
 use highwater_security::sasl::DelegationToken;
 use highwater_security::{Principal, Secret};
 use highwater_types::Timestamp;
@@ -110,9 +110,7 @@ pub fn run(command: &TokenCommand, out: &mut dyn Write) -> Result<(), CommandErr
 async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let CreateArguments { owner, renewer, max_lifetime, common } = arguments;
     let mut cluster = common.address.cluster().await?;
-    let created = cluster.on(Route::Any, async |client| {
-        client.create_token(owner.as_ref(), renewer, millis(*max_lifetime)).await
-    });
+    let created = cluster.create_token(owner.as_ref(), renewer, millis(*max_lifetime));
     let (token, hmac) = created.await.map_err(with_advice)?;
     let row = (token, Some(hmac));
     let text = |out: &mut dyn Write| write_table(out, std::slice::from_ref(&row));
@@ -133,8 +131,7 @@ async fn renew(arguments: &RenewArguments, out: &mut dyn Write) -> Result<(), Co
     let RenewArguments { id, period, common } = arguments;
     let mut cluster = common.address.cluster().await?;
     let hmac = hmac_of(&mut cluster, id).await?;
-    let renewed =
-        cluster.on(Route::Any, async |client| client.renew_token(&hmac, millis(*period)).await);
+    let renewed = cluster.renew_token(&hmac, millis(*period));
     Ok(write_expiry(out, common.output, id, renewed.await.map_err(with_advice)?)?)
 }
 
@@ -142,8 +139,7 @@ async fn expire(arguments: &ExpireArguments, out: &mut dyn Write) -> Result<(), 
     let ExpireArguments { id, after, common } = arguments;
     let mut cluster = common.address.cluster().await?;
     let hmac = hmac_of(&mut cluster, id).await?;
-    let expired =
-        cluster.on(Route::Any, async |client| client.expire_token(&hmac, millis(*after)).await);
+    let expired = cluster.expire_token(&hmac, millis(*after));
     let expiry = expired.await.map_err(with_advice)?;
     if after.is_none() && !common.output.is_json() {
         return Ok(writeln!(out, "removed token {}", printable(id))?);
@@ -155,7 +151,7 @@ async fn describe(
     cluster: &mut Cluster,
     principals: &[Principal],
 ) -> Result<Vec<(DelegationToken, Secret)>, CommandError> {
-    let described = cluster.on(Route::Any, async |client| client.describe_tokens(principals).await);
+    let described = cluster.describe_tokens(principals);
     described.await.map_err(with_advice)
 }
 

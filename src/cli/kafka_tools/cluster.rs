@@ -6,7 +6,7 @@ use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
-use highwater_kafka_client::{Cluster, Route, Topics};
+use highwater_kafka_client::{Cluster, Topics};
 use highwater_types::BrokerId;
 
 use super::admin_config;
@@ -37,10 +37,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
                 list_endpoints(&mut connect().await?, flags, out).await
             }
             ([command], Some(id)) if command == "unregister" => {
-                connect()
-                    .await?
-                    .on(Route::Controller, async |client| client.unregister_broker(id).await)
-                    .await?;
+                connect().await?.unregister_broker(id).await?;
                 Ok(writeln!(out, "Broker {id} is no longer registered.")?)
             }
             _ => Err(Failure::usage(format!("{USAGE}\nOnly unregister takes --id, and needs it."))),
@@ -53,8 +50,7 @@ async fn list_endpoints(
     flags: &Flags,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let mut brokers =
-        cluster.on(Route::Any, async |client| client.registered_brokers().await).await?;
+    let mut brokers = cluster.registered_brokers().await?;
     brokers.retain(|broker| !broker.is_fenced || flags.has("include-fenced-brokers"));
     let host_width = brokers.iter().map(|broker| broker.address.host.len()).max().unwrap_or(0);
     let racks = brokers.iter().filter_map(|broker| broker.address.rack.as_ref());

@@ -7,7 +7,7 @@ use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
-use highwater_kafka_client::{Quorum, QuorumReplica, Route, Topics};
+use highwater_kafka_client::{Quorum, QuorumReplica, Topics};
 
 use super::admin_config;
 
@@ -48,7 +48,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let config = admin_config(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
-        let quorum = cluster.on(Route::Any, async |client| client.describe_quorum().await).await?;
+        let quorum = cluster.describe_quorum().await?;
         if flags.has("replication") {
             return Ok(write_replication(&quorum, out)?);
         }

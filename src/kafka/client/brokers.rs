@@ -1,5 +1,7 @@
 //! Requests about the brokers of a cluster, their replicas and their feature levels (KIP-584).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use highwater_kafka::codec::{self, store_requests, topic_name};
 use highwater_types::{BrokerId, PartitionIndex};
@@ -8,13 +10,13 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 };
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, DescribeClusterRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest,
+    AlterPartitionReassignmentsRequest, ApiVersionsRequest, DescribeClusterRequest,
+    UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 
-use super::admin::CHANGE_TIMEOUT_MS;
 use super::connection::api_versions_request;
-use super::{BrokerAddress, Client, ClientError};
+use super::topics::CHANGE_TIMEOUT_MS;
+use super::{BrokerAddress, Client, ClientError, Cluster, Route};
 
 /// The first DescribeCluster version that lists fenced brokers.
 const FENCED_BROKERS_FROM: i16 = 2;
@@ -41,44 +43,42 @@ pub struct Reassignment {
     pub replicas: Vec<BrokerId>,
 }
 
-impl Client {
+impl Cluster {
     /// The brokers by id. Kafka before 4.0 omits the fenced ones.
     pub async fn registered_brokers(&mut self) -> Result<Vec<RegisteredBroker>, ClientError> {
-        let version =
-            self.connection.negotiate_version::<DescribeClusterRequest>(FENCED_BROKERS_FROM)?;
-        let request = DescribeClusterRequest::default()
-            .with_include_fenced_brokers(version >= FENCED_BROKERS_FROM);
-        let response = self.connection.call(&request, version).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || "the cluster".to_owned())?;
-        let brokers = response.brokers.iter().map(|broker| RegisteredBroker {
-            address: BrokerAddress {
-                id: broker.broker_id.0,
-                host: broker.host.to_string(),
-                port: broker.port,
-                rack: broker.rack.as_ref().map(ToString::to_string),
-            },
-            is_fenced: broker.is_fenced,
-        });
-        let mut brokers: Vec<_> = brokers.collect();
-        brokers.sort_by_key(|broker| broker.address.id);
-        Ok(brokers)
-    }
-
-    /// The broker's PUT, GET, LIST and DELETE requests to its cluster's store, if it tells them.
-    pub async fn store_requests_per_hour(&mut self) -> Result<Option<[u64; 4]>, ClientError> {
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(store_requests::TAG, Bytes::new());
-        let response = self.connection.call(&request, 0).await?;
-        let field = response.unknown_tagged_fields.get(&store_requests::TAG);
-        Ok(field.and_then(|field| store_requests::decode(field)))
+        self.on(Route::Any, async |client| {
+            let version = client
+                .connection
+                .negotiate_version::<DescribeClusterRequest>(FENCED_BROKERS_FROM)?;
+            let request = DescribeClusterRequest::default()
+                .with_include_fenced_brokers(version >= FENCED_BROKERS_FROM);
+            let response = client.connection.call(&request, version).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || "the cluster".to_owned())?;
+            let brokers = response.brokers.iter().map(|broker| RegisteredBroker {
+                address: BrokerAddress {
+                    id: broker.broker_id.0,
+                    host: broker.host.to_string(),
+                    port: broker.port,
+                    rack: broker.rack.as_ref().map(ToString::to_string),
+                },
+                is_fenced: broker.is_fenced,
+            });
+            let mut brokers: Vec<_> = brokers.collect();
+            brokers.sort_by_key(|broker| broker.address.id);
+            Ok(brokers)
+        })
+        .await
     }
 
     pub async fn unregister_broker(&mut self, id: BrokerId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(codec::broker(id));
-        let response = self.connection.call(&request, UNREGISTER_VERSION).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || format!("broker {id}"))
+        self.on(Route::Controller, async |client| {
+            let response = client.connection.call(&request, UNREGISTER_VERSION).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || format!("broker {id}"))
+        })
+        .await
     }
 
     /// Starts reassignments, and returns the first error. The other partitions may still move.
@@ -96,25 +96,34 @@ impl Client {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(CHANGE_TIMEOUT_MS)
             .with_topics(topics.collect());
-        let response = self.connection.call(&request, REASSIGN_VERSION).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || "the reassignment".to_owned())?;
-        for topic in &response.responses {
-            for result in &topic.partitions {
-                let name = || format!("{}-{}", topic.name.as_str(), result.partition_index);
-                ClientError::check(result.error_code, result.error_message.as_deref(), name)?;
+        self.on(Route::Controller, async |client| {
+            let response = client.connection.call(&request, REASSIGN_VERSION).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || "the reassignment".to_owned())?;
+            for topic in &response.responses {
+                for result in &topic.partitions {
+                    let name = || format!("{}-{}", topic.name.as_str(), result.partition_index);
+                    ClientError::check(result.error_code, result.error_message.as_deref(), name)?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
+        .await
     }
-}
 
-impl Client {
     /// Returns `None` if the broker reports no level of this feature.
-    pub async fn feature_level(&mut self, name: &str) -> Result<Option<i16>, ClientError> {
-        let response = self.connection.call(&api_versions_request(), API_VERSIONS_VERSION).await?;
-        let feature = response.finalized_features.iter().find(|feature| *feature.name == *name);
-        Ok(feature.map(|feature| feature.max_version_level))
+    pub async fn feature_level(
+        &mut self,
+        route: Route<'_>,
+        name: &str,
+    ) -> Result<Option<i16>, ClientError> {
+        self.on(route, async |client| {
+            let response =
+                client.connection.call(&api_versions_request(), API_VERSIONS_VERSION).await?;
+            let feature = response.finalized_features.iter().find(|feature| *feature.name == *name);
+            Ok(feature.map(|feature| feature.max_version_level))
+        })
+        .await
     }
 
     pub async fn raise_feature(&mut self, name: &str, level: i16) -> Result<(), ClientError> {
@@ -124,8 +133,30 @@ impl Client {
         let request = UpdateFeaturesRequest::default()
             .with_timeout_ms(CHANGE_TIMEOUT_MS)
             .with_feature_updates(vec![update]);
-        let response = self.connection.call(&request, UPDATE_VERSION).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || name.to_owned())
+        self.on(Route::Controller, async |client| {
+            let response = client.connection.call(&request, UPDATE_VERSION).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || name.to_owned())
+        })
+        .await
+    }
+}
+
+impl Client {
+    /// The broker's PUT, GET, LIST and DELETE requests to its cluster's store, if it tells them.
+    pub async fn store_requests_per_hour(&mut self) -> Result<Option<[u64; 4]>, ClientError> {
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(store_requests::TAG, Bytes::new());
+        let response = self.connection.call(&request, 0).await?;
+        let field = response.unknown_tagged_fields.get(&store_requests::TAG);
+        Ok(field.and_then(|field| store_requests::decode(field)))
+    }
+
+    /// The oldest and newest version of each API key that the broker supports.
+    pub async fn api_versions(&mut self) -> Result<BTreeMap<i16, (i16, i16)>, ClientError> {
+        let response = self.connection.call(&ApiVersionsRequest::default(), 0).await?;
+        ClientError::check(response.error_code, None, || "ApiVersions request".to_owned())?;
+        let apis = response.api_keys.iter();
+        Ok(apis.map(|api| (api.api_key, (api.min_version, api.max_version))).collect())
     }
 }

@@ -1,5 +1,6 @@
-//! DescribeConfigs and IncrementalAlterConfigs requests.
+//! Requests that list, describe and change configs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use highwater_kafka::codec;
@@ -9,14 +10,20 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+    ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResponse,
+    IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Client, ClientError};
+use super::groups::CONSUMER_GROUP_DESCRIBE_VERSION;
+use super::{Client, ClientError, Cluster, Route};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const ALTER_CONFIGS_VERSION: i16 = 1;
+/// The first version that lists anything but client metrics subscriptions.
+const LIST_CONFIG_RESOURCES_VERSION: i16 = 1;
+const CLIENT_METRICS_RESOURCE: i8 = 16;
+const GROUP_RESOURCE: i8 = 32;
 /// The most resources in one DescribeConfigs request.
 const RESOURCES_MAX: usize = 100;
 
@@ -77,7 +84,7 @@ pub enum ConfigChange {
 
 impl ConfigResource<'_> {
     /// The broker that must handle requests for this resource.
-    pub(super) fn broker(self) -> Option<i32> {
+    fn broker(self) -> Option<i32> {
         match self {
             Self::Broker(id) | Self::BrokerLogger(id) => Some(id),
             Self::Topic(_) | Self::ClusterDefault | Self::Group(_) | Self::ClientMetrics(_) => None,
@@ -91,8 +98,8 @@ impl ConfigResource<'_> {
             Self::Broker(id) => (4, codec::text(&id.to_string())),
             Self::ClusterDefault => (4, StrBytes::default()),
             Self::BrokerLogger(id) => (8, codec::text(&id.to_string())),
-            Self::ClientMetrics(name) => (16, codec::text(name)),
-            Self::Group(name) => (32, codec::text(name)),
+            Self::ClientMetrics(name) => (CLIENT_METRICS_RESOURCE, codec::text(name)),
+            Self::Group(name) => (GROUP_RESOURCE, codec::text(name)),
         }
     }
 }
@@ -156,15 +163,77 @@ impl ConfigChange {
     }
 }
 
-impl Client {
-    pub(super) async fn describe_configs(
+impl Cluster {
+    /// The configs of a resource with their sources and synonyms, sorted by name.
+    pub async fn describe_configs(
         &mut self,
         resource: ConfigResource<'_>,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let mut results = self.describe_resources(&[resource], true, |_, entries| entries).await?;
-        results.pop().expect("there is a result for each resource")
+        let route = resource.broker().map_or(Route::Any, Route::Broker);
+        self.on(route, async |client| {
+            let mut results =
+                client.describe_resources(&[resource], true, |_, entries| entries).await?;
+            results.pop().expect("there is a result for each resource")
+        })
+        .await
     }
 
+    /// The values of those configs that have one.
+    pub async fn config_values(
+        &mut self,
+        resource: ConfigResource<'_>,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
+        let entries = self.describe_configs(resource).await?.into_iter();
+        let mut values = BTreeMap::new();
+        values.extend(entries.filter_map(|entry| Some((entry.name, entry.value?))));
+        Ok(values)
+    }
+
+    /// Applies all `changes` or none (KIP-339). Does not wait for other brokers to apply them.
+    pub async fn alter_configs(
+        &mut self,
+        resource: ConfigResource<'_>,
+        changes: &[ConfigChange],
+    ) -> Result<(), ClientError> {
+        let route = resource.broker().map_or(Route::Controller, Route::Broker);
+        let (kind, name) = resource.encode();
+        let altered = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name)
+            .with_configs(changes.iter().map(ConfigChange::encode).collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![altered]);
+        self.on(route, async |client| {
+            let response = client.connection.call(&request, ALTER_CONFIGS_VERSION).await?;
+            let result = client.connection.require(response.responses.first(), "resource")?;
+            let message = result.error_message.as_deref();
+            ClientError::check(result.error_code, message, || resource.to_string())
+        })
+        .await
+    }
+
+    /// The largest batch that a topic accepts; `None` if the broker does not report it.
+    pub async fn batch_limit(&mut self, topic: &str) -> Result<Option<usize>, ClientError> {
+        const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+        let (kind, name) = ConfigResource::Topic(topic).encode();
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name)
+            .with_configuration_keys(Some(LIMITS.map(codec::text).to_vec()));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        self.on(Route::Any, async |client| {
+            let response = match client.connection.call(&request, DESCRIBE_CONFIGS_VERSION).await {
+                Err(ClientError::Unsupported { .. }) => return Ok(None),
+                response => response?,
+            };
+            let configs = response.results.iter().flat_map(|result| &result.configs);
+            let limits = configs.filter(|config| LIMITS.contains(&config.name.as_str()));
+            Ok(limits.filter_map(|config| config.value.as_ref()?.parse().ok()).min())
+        })
+        .await
+    }
+}
+
+impl Client {
     /// Returns what `convert` makes of the configs of each resource, which are sorted by name.
     /// Takes one round trip.
     pub async fn describe_resources<T>(
@@ -190,6 +259,39 @@ impl Client {
         Ok(converted)
     }
 
+    /// The groups that have dynamic configs (KIP-1142); none if the broker cannot list them.
+    pub async fn configured_groups(&mut self) -> Result<Vec<String>, ClientError> {
+        self.config_resources(GROUP_RESOURCE).await
+    }
+
+    /// True for Kafka 4.0, whose groups have configs that it cannot list.
+    pub fn has_unlisted_group_configs(&self) -> bool {
+        let connection = &self.connection;
+        let describe = connection
+            .negotiate_version::<ConsumerGroupDescribeRequest>(CONSUMER_GROUP_DESCRIBE_VERSION);
+        let list = connection
+            .negotiate_version::<ListConfigResourcesRequest>(LIST_CONFIG_RESOURCES_VERSION);
+        matches!(describe, Ok(CONSUMER_GROUP_DESCRIBE_VERSION))
+            && !matches!(list, Ok(LIST_CONFIG_RESOURCES_VERSION))
+    }
+
+    /// The names of the client metrics subscriptions; none if the broker cannot list by type.
+    pub async fn client_metrics_subscriptions(&mut self) -> Result<Vec<String>, ClientError> {
+        self.config_resources(CLIENT_METRICS_RESOURCE).await
+    }
+
+    async fn config_resources(&mut self, resource_type: i8) -> Result<Vec<String>, ClientError> {
+        let version = self
+            .connection
+            .negotiate_version::<ListConfigResourcesRequest>(LIST_CONFIG_RESOURCES_VERSION);
+        let Ok(version @ LIST_CONFIG_RESOURCES_VERSION) = version else { return Ok(Vec::new()) };
+        let request =
+            ListConfigResourcesRequest::default().with_resource_types(vec![resource_type]);
+        let response = self.connection.call(&request, version).await?;
+        ClientError::check(response.error_code, None, || "listing config resources".to_owned())?;
+        Ok(response.config_resources.iter().map(|one| one.resource_name.to_string()).collect())
+    }
+
     fn entries_of(
         &self,
         resource: ConfigResource<'_>,
@@ -206,23 +308,6 @@ impl Client {
         let mut entries: Vec<ConfigEntry> = result.configs.iter().map(entry).collect();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
-    }
-
-    pub(super) async fn alter_configs(
-        &mut self,
-        resource: ConfigResource<'_>,
-        changes: &[ConfigChange],
-    ) -> Result<(), ClientError> {
-        let (kind, name) = resource.encode();
-        let altered = AlterConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(name)
-            .with_configs(changes.iter().map(ConfigChange::encode).collect());
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![altered]);
-        let response = self.connection.call(&request, ALTER_CONFIGS_VERSION).await?;
-        let result = self.connection.require(response.responses.first(), "resource")?;
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || resource.to_string())
     }
 }
 

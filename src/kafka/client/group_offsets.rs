@@ -1,5 +1,7 @@
 //! OffsetFetch, OffsetCommit and OffsetDelete requests.
 
+use std::collections::BTreeSet;
+
 use highwater_kafka::ErrorCode;
 use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
@@ -13,7 +15,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
 use super::groups::{group_id, group_label};
-use super::{Client, ClientError};
+use super::{Client, ClientError, Cluster, Route};
 
 /// The last version that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
@@ -72,16 +74,85 @@ macro_rules! committed_offsets {
     };
 }
 
-impl Client {
-    /// All committed offsets of a group, sorted by topic and partition.
-    pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
-        let mut committed = Ok(Vec::new());
-        self.committed_of(&[group], 1, |_, result| committed = result).await?;
-        Ok(committed?.into_iter().map(|(offset, _)| offset).collect())
+impl Cluster {
+    /// Commits offsets from outside the group. Every partition fails while the group has members.
+    pub async fn commit(
+        &mut self,
+        group: &str,
+        offsets: &[CommittedOffset],
+    ) -> Result<Vec<PartitionOutcome>, ClientError> {
+        const MOVING: [ErrorCode; 3] = [
+            ErrorCode::NotCoordinator,
+            ErrorCode::CoordinatorLoadInProgress,
+            ErrorCode::CoordinatorNotAvailable,
+        ];
+        self.on(Route::group(group), async |client| {
+            let outcomes = client.commit_as(group, "", NO_GENERATION, offsets).await?;
+            // The response has no error code for the group as a whole.
+            let mut codes = outcomes.iter().filter_map(|outcome| outcome.refused);
+            match codes.find(|code| MOVING.contains(code)) {
+                Some(code) => Err(ClientError::refused(group_label(group), code)),
+                None => Ok(outcomes),
+            }
+        })
+        .await
     }
 
+    /// All committed offsets of a group, sorted by topic and partition.
+    pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
+        self.on(Route::group(group), async |client| {
+            let mut committed = Ok(Vec::new());
+            client.committed_of(&[group], 1, |_, result| committed = result).await?;
+            Ok(committed?.into_iter().map(|(offset, _)| offset).collect())
+        })
+        .await
+    }
+
+    /// Passes the committed offsets of each group to `visit` once, or why they cannot be read.
+    pub async fn committed_of<'a>(
+        &mut self,
+        groups: BTreeSet<&'a str>,
+        mut visit: impl FnMut(&'a str, Result<CommittedOffsets, ClientError>),
+    ) {
+        self.on_coordinators(groups, &mut visit, async |client, groups, batch_size, visit| {
+            client.committed_of(groups, batch_size, visit).await
+        })
+        .await;
+    }
+
+    /// Deletes committed offsets. A partition fails if a member subscribes to its topic.
+    pub async fn delete_offsets(
+        &mut self,
+        group: &str,
+        partitions: &[(String, PartitionIndex)],
+    ) -> Result<Vec<PartitionOutcome>, ClientError> {
+        let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|entries| {
+            let partitions = entries.iter().map(|(_, index)| {
+                OffsetDeleteRequestPartition::default().with_partition_index(index.get())
+            });
+            OffsetDeleteRequestTopic::default()
+                .with_name(topic_name(&entries[0].0))
+                .with_partitions(partitions.collect())
+        });
+        let request = OffsetDeleteRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(topics.collect());
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, OFFSET_DELETE_VERSION).await?;
+            ClientError::check(response.error_code, None, || group_label(group))?;
+            let results = response.topics.iter().flat_map(|topic| {
+                let rows = topic.partitions.iter();
+                rows.map(|row| outcome(&topic.name, row.partition_index, row.error_code))
+            });
+            Ok(sorted_outcomes(results.collect()))
+        })
+        .await
+    }
+}
+
+impl Client {
     /// Passes the offsets of each group to `visit`, in one round trip.
-    pub(super) async fn committed_of<'a>(
+    async fn committed_of<'a>(
         &mut self,
         groups: &[&'a str],
         groups_per_request: usize,
@@ -114,15 +185,6 @@ impl Client {
         Ok(())
     }
 
-    /// Commits offsets from outside the group. Every partition fails while the group has members.
-    pub async fn commit(
-        &mut self,
-        group: &str,
-        offsets: &[CommittedOffset],
-    ) -> Result<Vec<PartitionOutcome>, ClientError> {
-        self.commit_as(group, "", NO_GENERATION, offsets).await
-    }
-
     /// Commits offsets as a member of a classic group.
     pub(super) async fn commit_as(
         &mut self,
@@ -153,32 +215,6 @@ impl Client {
             .with_generation_id_or_member_epoch(generation)
             .with_topics(topics.collect());
         let response = self.connection.call(&request, version).await?;
-        let results = response.topics.iter().flat_map(|topic| {
-            let rows = topic.partitions.iter();
-            rows.map(|row| outcome(&topic.name, row.partition_index, row.error_code))
-        });
-        Ok(sorted_outcomes(results.collect()))
-    }
-
-    /// Deletes committed offsets. A partition fails if a member subscribes to its topic.
-    pub async fn delete_offsets(
-        &mut self,
-        group: &str,
-        partitions: &[(String, PartitionIndex)],
-    ) -> Result<Vec<PartitionOutcome>, ClientError> {
-        let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|entries| {
-            let partitions = entries.iter().map(|(_, index)| {
-                OffsetDeleteRequestPartition::default().with_partition_index(index.get())
-            });
-            OffsetDeleteRequestTopic::default()
-                .with_name(topic_name(&entries[0].0))
-                .with_partitions(partitions.collect())
-        });
-        let request = OffsetDeleteRequest::default()
-            .with_group_id(group_id(group))
-            .with_topics(topics.collect());
-        let response = self.connection.call(&request, OFFSET_DELETE_VERSION).await?;
-        ClientError::check(response.error_code, None, || group_label(group))?;
         let results = response.topics.iter().flat_map(|topic| {
             let rows = topic.partitions.iter();
             rows.map(|row| outcome(&topic.name, row.partition_index, row.error_code))

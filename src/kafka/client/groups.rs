@@ -1,21 +1,23 @@
-//! Admin requests that list, describe and delete groups.
-//!
-//! All requests go to the connected broker. In a cluster it must be the group's coordinator;
-//! otherwise it responds with NOT_COORDINATOR, and [`Client::coordinator`] finds the right broker.
+//! Admin requests that list, describe and delete groups, and remove their members.
 
+use highwater_coordinator::streams::messages::{
+    DescribeRequest, DescribeResponse, DescribedGroup as DescribedStreamsGroup,
+};
 use highwater_kafka::{ErrorCode, codec};
 use highwater_types::PartitionIndex;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup as DescribedConsumerGroup, Member,
 };
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
-    ListGroupsRequest,
+    LeaveGroupRequest, ListGroupsRequest,
 };
 
 use super::assignment::assigned_partitions;
-use super::{Client, ClientError};
+use super::cluster::merge;
+use super::{Client, ClientError, Cluster, Completeness, Route};
 
 const LIST_GROUPS_VERSION: i16 = 5;
 /// The first ListGroups version with group types.
@@ -23,6 +25,11 @@ const TYPES_FROM: i16 = 5;
 const DESCRIBE_GROUPS_VERSION: i16 = 6;
 pub(super) const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 1;
 const DELETE_GROUPS_VERSION: i16 = 2;
+const LEAVE_GROUP_VERSION: i16 = 5;
+const STREAMS_GROUP_DESCRIBE_KEY: i16 = 89;
+const STREAMS_GROUP_DESCRIBE_VERSION: i16 = 1;
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The state that Kafka reports for a group that does not exist.
 const DEAD: &str = "Dead";
@@ -79,9 +86,113 @@ pub struct GroupMember {
     pub target: Option<Vec<(String, PartitionIndex)>>,
 }
 
-impl Client {
-    /// Lists this broker's groups, filtered by `states` and `types`. An empty filter matches all.
+impl Cluster {
+    /// Lists the groups of all brokers, sorted by id. An empty filter matches all. Fails if some
+    /// groups have no coordinator.
     pub async fn list_groups(
+        &mut self,
+        states: &[String],
+        types: &[String],
+    ) -> Result<Vec<ListedGroup>, ClientError> {
+        let list = async |client: &mut Client| client.list_groups(states, types).await;
+        let lists = self.on_every_coordinator(OFFSETS_TOPIC, list).await?;
+        Ok(self.merge_groups(lists))
+    }
+
+    /// Lists the groups whose coordinators are up, sorted by id.
+    pub async fn list_available_groups(
+        &mut self,
+    ) -> Result<(Vec<ListedGroup>, Completeness), ClientError> {
+        let mut list = async |client: &mut Client| client.list_groups(&[], &[]).await;
+        let (lists, completeness) = self.on_live_coordinators(OFFSETS_TOPIC, &mut list).await?;
+        Ok((self.merge_groups(lists), completeness))
+    }
+
+    /// The broker that lists a group is its coordinator.
+    fn merge_groups(&mut self, lists: Vec<(i32, Vec<ListedGroup>)>) -> Vec<ListedGroup> {
+        let listed = lists
+            .iter()
+            .flat_map(|(id, groups)| groups.iter().map(|listed| (listed.group.as_str(), *id)));
+        self.replace_group_coordinators(listed);
+        merge(lists, |listed| &listed.group)
+    }
+
+    /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
+    pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
+        self.on(Route::group(group), async |client| {
+            match client.describe_consumer_group(group).await {
+                Err(error) if may_be_classic(&error) => client.describe_classic_group(group).await,
+                result => result,
+            }
+        })
+        .await
+    }
+
+    /// Fails with GROUP_ID_NOT_FOUND if there is no streams group with this id.
+    pub async fn describe_streams_group(
+        &mut self,
+        group: &str,
+    ) -> Result<DescribedStreamsGroup, ClientError> {
+        let request = DescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
+        self.on(Route::group(group), async |client| {
+            let key = STREAMS_GROUP_DESCRIBE_KEY;
+            let version = STREAMS_GROUP_DESCRIBE_VERSION;
+            let response: DescribeResponse = client
+                .connection
+                .call_declared(key, "StreamsGroupDescribe", &request, version)
+                .await?;
+            let described =
+                client.connection.require(response.groups.into_iter().next(), "group")?;
+            let message = described.error_message.as_deref();
+            ClientError::check(described.error_code, message, || group_label(group))?;
+            Ok(described)
+        })
+        .await
+    }
+
+    /// Deletes a group and its offsets. Fails with NON_EMPTY_GROUP while it has members.
+    pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, DELETE_GROUPS_VERSION).await?;
+            let result = client.connection.require(response.results.first(), "group")?;
+            ClientError::check(result.error_code, None, || group_label(group))
+        })
+        .await
+    }
+
+    /// Removes members as Kafka's `Admin.removeMembersFromConsumerGroup` does. A member that has
+    /// left already is no error. One that still runs joins again.
+    pub async fn remove_members(
+        &mut self,
+        group: &str,
+        members: &[GroupMember],
+    ) -> Result<(), ClientError> {
+        let identities = members.iter().map(|member| {
+            MemberIdentity::default()
+                .with_member_id(codec::text(&member.id))
+                .with_group_instance_id(member.instance_id.as_deref().map(codec::text))
+        });
+        let request = LeaveGroupRequest::default()
+            .with_group_id(group_id(group))
+            .with_members(identities.collect());
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, LEAVE_GROUP_VERSION).await?;
+            ClientError::check(response.error_code, None, || group_label(group))?;
+            for member in &response.members {
+                if member.error_code != ErrorCode::UnknownMemberId.number() {
+                    let id = member.member_id.as_str();
+                    ClientError::check(member.error_code, None, || format!("member {id}"))?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+impl Client {
+    async fn list_groups(
         &mut self,
         states: &[String],
         types: &[String],
@@ -97,27 +208,13 @@ impl Client {
             .with_types_filter(texts(types));
         let response = self.connection.call(&request, version).await?;
         ClientError::check(response.error_code, None, || "listing groups".to_owned())?;
-        let mut groups: Vec<ListedGroup> = response
-            .groups
-            .iter()
-            .map(|group| ListedGroup {
-                group: group.group_id.to_string(),
-                protocol_type: group.protocol_type.to_string(),
-                state: group.group_state.to_string(),
-                group_type: group.group_type.to_string(),
-            })
-            .collect();
-        groups.sort_by(|a, b| a.group.cmp(&b.group));
-        Ok(groups)
-    }
-
-    /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
-    pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
-        match self.describe_consumer_group(group).await {
-            Ok(description) => Ok(description),
-            Err(error) if may_be_classic(&error) => self.describe_classic_group(group).await,
-            Err(error) => Err(error),
-        }
+        let groups = response.groups.iter().map(|group| ListedGroup {
+            group: group.group_id.to_string(),
+            protocol_type: group.protocol_type.to_string(),
+            state: group.group_state.to_string(),
+            group_type: group.group_type.to_string(),
+        });
+        Ok(groups.collect())
     }
 
     async fn describe_consumer_group(
@@ -146,14 +243,6 @@ impl Client {
             return Err(ClientError::refused(group_label(group), ErrorCode::GroupIdNotFound));
         }
         from_classic_group(described).map_err(|damage| self.connection.malformed(damage))
-    }
-
-    /// Deletes a group and its offsets. Fails with NON_EMPTY_GROUP while it has members.
-    pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
-        let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-        let response = self.connection.call(&request, DELETE_GROUPS_VERSION).await?;
-        let result = self.connection.require(response.results.first(), "group")?;
-        ClientError::check(result.error_code, None, || group_label(group))
     }
 }
 

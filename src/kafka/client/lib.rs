@@ -1,9 +1,10 @@
 //! The Kafka client of the command line and of the mirror.
 //!
-//! A [`Client`] is a connection to one broker. It belongs to one task, has one call in flight at
-//! a time, and never retries. `cluster` builds on it to retry and to follow partition leaders, and
-//! `group_member` on that. Only the responses that a mirror gets pass the allocation guard
-//! that protects the broker, so make other calls only to trusted brokers.
+//! A [`Client`] is a connection to one broker. It belongs to one task, and has one call in flight
+//! at a time. A [`Cluster`] builds on it to retry and to follow leaders and coordinators: each
+//! request names its [`Route`], in the file of its subject. The producer and the members of groups
+//! build on that. Only the responses that a mirror gets pass the allocation guard that protects the
+//! broker, so make other calls only to trusted brokers.
 //!
 //! An async function is compiled in each crate that awaits it. Those that every request passes
 //! through return boxed futures, so that they are compiled once, and optimized.
@@ -11,7 +12,6 @@
 #![deny(unsafe_code)]
 
 mod acls;
-mod admin;
 mod assignment;
 mod brokers;
 mod cluster;
@@ -23,18 +23,17 @@ mod error;
 mod group_member;
 mod group_offsets;
 mod groups;
-mod kafka_tools;
 mod log_dirs;
-mod member_removal;
+mod metadata;
 pub mod mirroring;
+mod producer;
 mod quorum;
 mod quotas;
 mod retry;
 mod share_groups;
 mod share_member;
-mod streams_groups;
 mod tokens;
-mod topic;
+mod topics;
 mod transactions;
 mod users;
 
@@ -44,32 +43,33 @@ use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
 pub use self::brokers::{Reassignment, RegisteredBroker};
-pub use self::cluster::{
-    Cluster, ClusterOptions, Completeness, Fetcher, PartitionKey, Producer, Route, Sequence,
-    Transactions,
-};
+pub use self::cluster::{Cluster, ClusterOptions, Completeness, Fetcher, Route};
 pub use self::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use self::connection::{Connect, REQUEST_TIMEOUT};
 use self::connection::{Connection, bootstrap_addresses};
-pub use self::data::FetchedPartition;
+pub use self::coordinator::Coordinated;
+pub use self::data::{
+    Acks, FetchFrom, Fetched, FetchedPartition, ListedOffset, ListedPartition, OffsetAt,
+    PartitionKey, ProduceTo,
+};
+pub use self::error::ClientError;
 pub use self::group_member::{Member, Subscription};
 pub use self::group_offsets::{CommittedOffset, CommittedOffsets, PartitionOutcome};
+pub use self::groups::{GroupDescription, GroupMember, GroupType, ListedGroup};
+pub use self::log_dirs::{LogDirDescription, PlacedPartition};
+pub use self::metadata::{
+    BrokerAddress, ClusterDescription, PartitionDescription, TopicDescription, Topics,
+};
+pub use self::producer::{Producer, Sequence, Transactions};
 pub use self::quorum::{Quorum, QuorumReplica};
 pub use self::retry::{Backoff, Deadline};
 pub use self::share_groups::{ShareGroupDescription, ShareGroupMember, ShareOffset};
 pub use self::share_member::{Acquired, ShareMember, Verdict};
-pub use self::users::{CredentialChange, ScramUsers};
-pub use admin::{
-    BrokerAddress, ClusterDescription, NewTopic, PartitionDescription, TopicDescription, Topics,
-};
-pub use coordinator::Coordinated;
-pub use data::{Acks, FetchFrom, Fetched, ListedOffset, ListedPartition, OffsetAt, ProduceTo};
-pub use error::ClientError;
-pub use groups::{GroupDescription, GroupMember, GroupType, ListedGroup};
-pub use log_dirs::{LogDirDescription, PlacedPartition};
-pub use transactions::{
+pub use self::topics::NewTopic;
+pub use self::transactions::{
     ActiveProducer, ListedTransaction, TransactionDescription, TransactionFilter,
 };
+pub use self::users::{CredentialChange, ScramUsers};
 
 /// A connection to one broker, with negotiated API versions.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use kafka_protocol::messages::alter_replica_log_dirs_request::{
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
-use super::{Client, ClientError};
+use super::{Client, ClientError, Cluster};
 
 const DESCRIBE_VERSION: i16 = 4;
 const ALTER_VERSION: i16 = 2;
@@ -38,6 +38,15 @@ pub struct PlacedPartition {
     pub lag: i64,
     /// Whether this is a future log, the target of a move in progress.
     pub is_future: bool,
+}
+
+impl Cluster {
+    /// The log directories of each broker, by node id.
+    pub async fn describe_log_dirs(
+        &mut self,
+    ) -> Result<Vec<(i32, Vec<LogDirDescription>)>, ClientError> {
+        self.on_every_broker(Client::describe_log_dirs).await
+    }
 }
 
 impl Client {

@@ -6,9 +6,45 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-use super::{Client, ClientError};
+use super::{Client, ClientError, Cluster, Route};
 
 const VERSION: i16 = 1;
+
+impl Cluster {
+    /// The quotas of exactly `entity`.
+    pub async fn quotas_of(&mut self, entity: &Entity) -> Result<Vec<Quota>, ClientError> {
+        let components: Vec<_> = entity.parts().map(FilterComponent::exactly).collect();
+        self.on(Route::Any, async |client| client.describe_quotas(&components, true).await).await
+    }
+
+    /// Sets the keys that have a value and removes the others, as one change.
+    pub async fn alter_quotas(
+        &mut self,
+        entity: &Entity,
+        changes: &[(&str, Option<f64>)],
+    ) -> Result<(), ClientError> {
+        let parts = entity.parts().map(|(entity_type, name)| {
+            EntityData::default()
+                .with_entity_type(codec::text(entity_type))
+                .with_entity_name(codec::optional_text(name))
+        });
+        let ops = changes.iter().map(|(key, value)| {
+            let op = OpData::default().with_key(codec::text(key));
+            op.with_value(value.unwrap_or_default()).with_remove(value.is_none())
+        });
+        let entry = EntryData::default().with_entity(parts.collect()).with_ops(ops.collect());
+        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+        self.on(Route::Controller, async |client| {
+            let response = client.connection.call(&request, VERSION).await?;
+            let [result] = &response.entries[..] else {
+                return Err(client.connection.malformed("the response does not match the entity"));
+            };
+            let what = || format!("changing the quotas of {entity}");
+            ClientError::check(result.error_code, result.error_message.as_deref(), what)
+        })
+        .await
+    }
+}
 
 impl Client {
     /// The quotas of the entities that match all `components`, sorted by entity and key. With
@@ -44,36 +80,5 @@ impl Client {
         }
         quotas.sort_by(|a, b| (&a.entity, &a.key).cmp(&(&b.entity, &b.key)));
         Ok(quotas)
-    }
-
-    /// The quotas of exactly `entity`.
-    pub async fn quotas_of(&mut self, entity: &Entity) -> Result<Vec<Quota>, ClientError> {
-        let components: Vec<_> = entity.parts().map(FilterComponent::exactly).collect();
-        self.describe_quotas(&components, true).await
-    }
-
-    /// Sets the keys that have a value and removes the others, as one change.
-    pub async fn alter_quotas(
-        &mut self,
-        entity: &Entity,
-        changes: &[(&str, Option<f64>)],
-    ) -> Result<(), ClientError> {
-        let parts = entity.parts().map(|(entity_type, name)| {
-            EntityData::default()
-                .with_entity_type(codec::text(entity_type))
-                .with_entity_name(codec::optional_text(name))
-        });
-        let ops = changes.iter().map(|(key, value)| {
-            let op = OpData::default().with_key(codec::text(key));
-            op.with_value(value.unwrap_or_default()).with_remove(value.is_none())
-        });
-        let entry = EntryData::default().with_entity(parts.collect()).with_ops(ops.collect());
-        let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-        let response = self.connection.call(&request, VERSION).await?;
-        let [result] = &response.entries[..] else {
-            return Err(self.connection.malformed("the response does not match the entity"));
-        };
-        let what = || format!("changing the quotas of {entity}");
-        ClientError::check(result.error_code, result.error_message.as_deref(), what)
     }
 }

@@ -1,5 +1,7 @@
 //! Admin requests for share groups (KIP-932).
 
+use std::collections::BTreeSet;
+
 use highwater_kafka::codec::topic_name;
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -15,7 +17,7 @@ use kafka_protocol::messages::{
 };
 
 use super::groups::{group_id, group_label};
-use super::{Client, ClientError, PartitionKey};
+use super::{Client, ClientError, Cluster, PartitionKey, Route};
 
 const DESCRIBE_VERSION: i16 = 1;
 const DESCRIBE_OFFSETS_VERSION: i16 = 1;
@@ -53,40 +55,116 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
 }
 
-impl Client {
+impl Cluster {
     /// Fails with GROUP_ID_NOT_FOUND if the group does not exist or has another type.
-    pub(super) async fn describe_share_group(
+    pub async fn describe_share_group(
         &mut self,
         group: &str,
     ) -> Result<ShareGroupDescription, ClientError> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
-        let response = self.connection.call(&request, DESCRIBE_VERSION).await?;
-        let described = self.connection.require(response.groups.first(), "group")?;
-        let message = described.error_message.as_deref();
-        ClientError::check(described.error_code, message, || group_label(group))?;
-        let mut members: Vec<_> = described.members.iter().map(from_member).collect();
-        members.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(ShareGroupDescription {
-            group: group.to_owned(),
-            state: described.group_state.to_string(),
-            group_epoch: described.group_epoch,
-            assignment_epoch: described.assignment_epoch,
-            members,
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, DESCRIBE_VERSION).await?;
+            let described = client.connection.require(response.groups.first(), "group")?;
+            let message = described.error_message.as_deref();
+            ClientError::check(described.error_code, message, || group_label(group))?;
+            let mut members: Vec<_> = described.members.iter().map(from_member).collect();
+            members.sort_by(|a, b| a.id.cmp(&b.id));
+            Ok(ShareGroupDescription {
+                group: group.to_owned(),
+                state: described.group_state.to_string(),
+                group_epoch: described.group_epoch,
+                assignment_epoch: described.assignment_epoch,
+                members,
+            })
         })
+        .await
     }
 
     /// All partitions for which the group has state, sorted by topic and partition.
-    pub(super) async fn share_offsets(
-        &mut self,
-        group: &str,
-    ) -> Result<Vec<ShareOffset>, ClientError> {
-        let mut offsets = Ok(Vec::new());
-        self.share_offsets_of(&[group], 1, |_, result| offsets = result).await?;
-        offsets
+    pub async fn share_offsets(&mut self, group: &str) -> Result<Vec<ShareOffset>, ClientError> {
+        self.on(Route::group(group), async |client| {
+            let mut offsets = Ok(Vec::new());
+            client.share_offsets_of(&[group], 1, |_, result| offsets = result).await?;
+            offsets
+        })
+        .await
     }
 
+    /// Like [`Self::committed_of`], for share groups.
+    pub async fn share_offsets_of<'a>(
+        &mut self,
+        groups: BTreeSet<&'a str>,
+        mut visit: impl FnMut(&'a str, Result<Vec<ShareOffset>, ClientError>),
+    ) {
+        self.on_coordinators(groups, &mut visit, async |client, groups, batch_size, visit| {
+            client.share_offsets_of(groups, batch_size, visit).await
+        })
+        .await;
+    }
+
+    /// Sets start offsets, which must be sorted by topic. Fails while the group has members.
+    /// Returns the first partition's error, even if the others have been changed.
+    pub async fn alter_share_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[(PartitionKey, Offset)],
+    ) -> Result<(), ClientError> {
+        let topics = offsets.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|run| {
+            let partitions = run.iter().map(|((_, index), offset)| {
+                AlterShareGroupOffsetsRequestPartition::default()
+                    .with_partition_index(index.get())
+                    .with_start_offset(offset.get())
+            });
+            let ((topic, _), _) = &run[0];
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic_name(topic))
+                .with_partitions(partitions.collect())
+        });
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(topics.collect());
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, ALTER_OFFSETS_VERSION).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || group_label(group))?;
+            for topic in &response.responses {
+                for result in &topic.partitions {
+                    let what =
+                        || format!("{}-{}", topic.topic_name.as_str(), result.partition_index);
+                    ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Deletes the group's state for one topic. Fails while the group has members.
+    pub async fn delete_share_offsets(
+        &mut self,
+        group: &str,
+        topic: &str,
+    ) -> Result<(), ClientError> {
+        let requested =
+            DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic));
+        let request = DeleteShareGroupOffsetsRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(vec![requested]);
+        self.on(Route::group(group), async |client| {
+            let response = client.connection.call(&request, DELETE_OFFSETS_VERSION).await?;
+            let message = response.error_message.as_deref();
+            ClientError::check(response.error_code, message, || group_label(group))?;
+            let result = client.connection.require(response.responses.first(), "topic")?;
+            let message = result.error_message.as_deref();
+            ClientError::check(result.error_code, message, || format!("topic {topic}"))
+        })
+        .await
+    }
+}
+
+impl Client {
     /// Passes the offsets of each group to `visit`, in one round trip.
-    pub(super) async fn share_offsets_of<'a>(
+    async fn share_offsets_of<'a>(
         &mut self,
         groups: &[&'a str],
         groups_per_request: usize,
@@ -107,58 +185,6 @@ impl Client {
             }
         }
         Ok(())
-    }
-
-    /// Sets start offsets, which must be sorted by topic. Returns the first partition's error, even
-    /// if the others have been changed.
-    pub(super) async fn alter_share_offsets(
-        &mut self,
-        group: &str,
-        offsets: &[(PartitionKey, Offset)],
-    ) -> Result<(), ClientError> {
-        let topics = offsets.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|run| {
-            let partitions = run.iter().map(|((_, index), offset)| {
-                AlterShareGroupOffsetsRequestPartition::default()
-                    .with_partition_index(index.get())
-                    .with_start_offset(offset.get())
-            });
-            let ((topic, _), _) = &run[0];
-            AlterShareGroupOffsetsRequestTopic::default()
-                .with_topic_name(topic_name(topic))
-                .with_partitions(partitions.collect())
-        });
-        let request = AlterShareGroupOffsetsRequest::default()
-            .with_group_id(group_id(group))
-            .with_topics(topics.collect());
-        let response = self.connection.call(&request, ALTER_OFFSETS_VERSION).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || group_label(group))?;
-        for topic in &response.responses {
-            for result in &topic.partitions {
-                let what = || format!("{}-{}", topic.topic_name.as_str(), result.partition_index);
-                ClientError::check(result.error_code, result.error_message.as_deref(), what)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes the group's state for one topic.
-    pub(super) async fn delete_share_offsets(
-        &mut self,
-        group: &str,
-        topic: &str,
-    ) -> Result<(), ClientError> {
-        let requested =
-            DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic));
-        let request = DeleteShareGroupOffsetsRequest::default()
-            .with_group_id(group_id(group))
-            .with_topics(vec![requested]);
-        let response = self.connection.call(&request, DELETE_OFFSETS_VERSION).await?;
-        let message = response.error_message.as_deref();
-        ClientError::check(response.error_code, message, || group_label(group))?;
-        let result = self.connection.require(response.responses.first(), "topic")?;
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || format!("topic {topic}"))
     }
 }
 

@@ -13,13 +13,13 @@ use kafka_protocol::messages::{
     RenewDelegationTokenRequest,
 };
 
-use super::{Client, ClientError};
+use super::{ClientError, Cluster, Route};
 
 /// The first version of creations and descriptions in which owner and requester may differ.
 const WITH_REQUESTER: i16 = 3;
 const CHANGE_VERSION: i16 = 2;
 
-impl Client {
+impl Cluster {
     /// Returns the token and its HMAC. Without `owner`, it belongs to the caller.
     pub async fn create_token(
         &mut self,
@@ -39,23 +39,26 @@ impl Client {
             request.owner_principal_type = Some(codec::text(owner.principal_type()));
             request.owner_principal_name = Some(codec::text(owner.name()));
         }
-        let response = self.connection.call(&request, WITH_REQUESTER).await?;
-        check(response.error_code, "creating a delegation token")?;
-        let owner = Principal::new(&response.principal_type, &response.principal_name);
-        let token = DelegationToken {
-            id: response.token_id.to_string(),
-            requester: requester(
-                &response.token_requester_principal_type,
-                &response.token_requester_principal_name,
-                &owner,
-            ),
-            owner,
-            renewers: renewers.to_vec(),
-            issued_at: Timestamp::new(response.issue_timestamp_ms),
-            lifetime_ends_at: Timestamp::new(response.max_timestamp_ms),
-            expires_at: Timestamp::new(response.expiry_timestamp_ms),
-        };
-        Ok((token, response.hmac.to_vec().into()))
+        self.on(Route::Any, async |client| {
+            let response = client.connection.call(&request, WITH_REQUESTER).await?;
+            check(response.error_code, "creating a delegation token")?;
+            let owner = Principal::new(&response.principal_type, &response.principal_name);
+            let token = DelegationToken {
+                id: response.token_id.to_string(),
+                requester: requester(
+                    &response.token_requester_principal_type,
+                    &response.token_requester_principal_name,
+                    &owner,
+                ),
+                owner,
+                renewers: renewers.to_vec(),
+                issued_at: Timestamp::new(response.issue_timestamp_ms),
+                lifetime_ends_at: Timestamp::new(response.max_timestamp_ms),
+                expires_at: Timestamp::new(response.expiry_timestamp_ms),
+            };
+            Ok((token, response.hmac.to_vec().into()))
+        })
+        .await
     }
 
     /// The visible tokens of `owners` with their HMACs; all visible ones if `owners` is empty.
@@ -70,13 +73,16 @@ impl Client {
         };
         let owners = (!owners.is_empty()).then(|| owners.iter().map(owner).collect());
         let request = DescribeDelegationTokenRequest::default().with_owners(owners);
-        let response = self.connection.call(&request, WITH_REQUESTER).await?;
-        check(response.error_code, "listing delegation tokens")?;
-        Ok(response
-            .tokens
-            .iter()
-            .map(|described| (token(described), described.hmac.to_vec().into()))
-            .collect())
+        self.on(Route::Any, async |client| {
+            let response = client.connection.call(&request, WITH_REQUESTER).await?;
+            check(response.error_code, "listing delegation tokens")?;
+            Ok(response
+                .tokens
+                .iter()
+                .map(|described| (token(described), described.hmac.to_vec().into()))
+                .collect())
+        })
+        .await
     }
 
     /// Returns the new expiry time.
@@ -88,9 +94,12 @@ impl Client {
         let request = RenewDelegationTokenRequest::default()
             .with_hmac(Bytes::copy_from_slice(hmac.expose()))
             .with_renew_period_ms(period_ms);
-        let response = self.connection.call(&request, CHANGE_VERSION).await?;
-        check(response.error_code, "renewing the delegation token")?;
-        Ok(Timestamp::new(response.expiry_timestamp_ms))
+        self.on(Route::Any, async |client| {
+            let response = client.connection.call(&request, CHANGE_VERSION).await?;
+            check(response.error_code, "renewing the delegation token")?;
+            Ok(Timestamp::new(response.expiry_timestamp_ms))
+        })
+        .await
     }
 
     /// Returns the new expiry time.
@@ -102,9 +111,12 @@ impl Client {
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(Bytes::copy_from_slice(hmac.expose()))
             .with_expiry_time_period_ms(period_ms);
-        let response = self.connection.call(&request, CHANGE_VERSION).await?;
-        check(response.error_code, "expiring the delegation token")?;
-        Ok(Timestamp::new(response.expiry_timestamp_ms))
+        self.on(Route::Any, async |client| {
+            let response = client.connection.call(&request, CHANGE_VERSION).await?;
+            check(response.error_code, "expiring the delegation token")?;
+            Ok(Timestamp::new(response.expiry_timestamp_ms))
+        })
+        .await
     }
 }
 

@@ -1,7 +1,4 @@
-//! Admin requests that list, describe and abort transactions and describe producers.
-//!
-//! All requests go to the connected broker. In a cluster it knows only the transactions that it
-//! coordinates and the producers of the partitions that it leads.
+//! Admin requests that list, describe and abort transactions, and describe producers.
 
 use highwater_kafka::codec::{self, topic_name};
 use highwater_types::{
@@ -19,7 +16,8 @@ use kafka_protocol::messages::{
     TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::{Client, ClientError};
+use super::cluster::merge;
+use super::{Client, ClientError, Cluster, Coordinated, Route};
 
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
 /// The first version that filters by duration (KIP-994).
@@ -80,39 +78,15 @@ pub struct ActiveProducer {
     pub transaction_start: Option<Offset>,
 }
 
-impl Client {
-    /// Lists the transactions that this broker coordinates, sorted by transactional id.
+impl Cluster {
+    /// Lists the transactions of all brokers, sorted by transactional id.
     pub async fn list_transactions(
         &mut self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        let version = self
-            .connection
-            .negotiate_version::<ListTransactionsRequest>(LIST_TRANSACTIONS_VERSION)?;
-        if version < DURATION_FROM && filter.longer_than_ms.is_some() {
-            return Err(ClientError::Unsupported { api: "ListTransactions with a duration" });
-        }
-        if version < PATTERN_FROM && filter.pattern.is_some() {
-            return Err(ClientError::Unsupported { api: "ListTransactions with a pattern" });
-        }
-        let request = ListTransactionsRequest::default()
-            .with_state_filters(filter.states.iter().map(|state| codec::text(state)).collect())
-            .with_producer_id_filters(filter.producers.iter().map(|id| id.get().into()).collect())
-            .with_duration_filter(filter.longer_than_ms.unwrap_or(-1))
-            .with_transactional_id_pattern(filter.pattern.as_deref().map(codec::text));
-        let response = self.connection.call(&request, version).await?;
-        ClientError::check(response.error_code, None, || "listing transactions".to_owned())?;
-        let mut listed: Vec<ListedTransaction> = response
-            .transaction_states
-            .iter()
-            .map(|listed| ListedTransaction {
-                id: listed.transactional_id.to_string(),
-                producer: ProducerId::new(listed.producer_id.0),
-                state: listed.transaction_state.to_string(),
-            })
-            .collect();
-        listed.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(listed)
+        let list = async |client: &mut Client| client.list_transactions(filter).await;
+        let lists = self.on_every_coordinator("__transaction_state", list).await?;
+        Ok(merge(lists, |listed| &listed.id))
     }
 
     /// Describes the transaction of a transactional id. Fails with TRANSACTIONAL_ID_NOT_FOUND if
@@ -123,11 +97,15 @@ impl Client {
     ) -> Result<TransactionDescription, ClientError> {
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(vec![TransactionalId(codec::text(id))]);
-        let response = self.connection.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
-        let described =
-            self.connection.require(response.transaction_states.first(), "transactional id")?;
-        ClientError::check(described.error_code, None, || format!("transactional id {id}"))?;
-        Ok(description(described))
+        self.on(Route::Coordinator(Coordinated::Transactions(id)), async |client| {
+            let response = client.connection.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
+            let described = client
+                .connection
+                .require(response.transaction_states.first(), "transactional id")?;
+            ClientError::check(described.error_code, None, || format!("transactional id {id}"))?;
+            Ok(description(described))
+        })
+        .await
     }
 
     /// Lists the active producers of a partition, sorted by producer id.
@@ -140,12 +118,15 @@ impl Client {
             .with_name(topic_name(topic))
             .with_partition_indexes(vec![partition.get()]);
         let request = DescribeProducersRequest::default().with_topics(vec![requested]);
-        let response = self.connection.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
-        let found = response.topics.first().and_then(|topic| topic.partitions.first());
-        let described = self.connection.require(found, "partition")?;
-        let message = described.error_message.as_deref();
-        ClientError::check(described.error_code, message, || format!("{topic}-{partition}"))?;
-        Ok(active_producers(described))
+        self.on(Route::Leader(topic, partition), async |client| {
+            let response = client.connection.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
+            let found = response.topics.first().and_then(|topic| topic.partitions.first());
+            let described = client.connection.require(found, "partition")?;
+            let message = described.error_message.as_deref();
+            ClientError::check(described.error_code, message, || format!("{topic}-{partition}"))?;
+            Ok(active_producers(described))
+        })
+        .await
     }
 
     /// Writes a transaction marker to one partition, bypassing the coordinator.
@@ -165,12 +146,45 @@ impl Client {
             .with_topics(vec![written])
             .with_coordinator_epoch(marker.coordinator_epoch);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![written]);
-        let response = self.connection.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
-        let topics = response.markers.first().and_then(|marker| marker.topics.first());
-        let result = self
+        self.on(Route::Leader(topic, partition), async |client| {
+            let response = client.connection.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
+            let topics = response.markers.first().and_then(|marker| marker.topics.first());
+            let result = client
+                .connection
+                .require(topics.and_then(|topic| topic.partitions.first()), "partition")?;
+            ClientError::check(result.error_code, None, || format!("{topic}-{partition}"))
+        })
+        .await
+    }
+}
+
+impl Client {
+    async fn list_transactions(
+        &mut self,
+        filter: &TransactionFilter,
+    ) -> Result<Vec<ListedTransaction>, ClientError> {
+        let version = self
             .connection
-            .require(topics.and_then(|topic| topic.partitions.first()), "partition")?;
-        ClientError::check(result.error_code, None, || format!("{topic}-{partition}"))
+            .negotiate_version::<ListTransactionsRequest>(LIST_TRANSACTIONS_VERSION)?;
+        if version < DURATION_FROM && filter.longer_than_ms.is_some() {
+            return Err(ClientError::Unsupported { api: "ListTransactions with a duration" });
+        }
+        if version < PATTERN_FROM && filter.pattern.is_some() {
+            return Err(ClientError::Unsupported { api: "ListTransactions with a pattern" });
+        }
+        let request = ListTransactionsRequest::default()
+            .with_state_filters(filter.states.iter().map(|state| codec::text(state)).collect())
+            .with_producer_id_filters(filter.producers.iter().map(|id| id.get().into()).collect())
+            .with_duration_filter(filter.longer_than_ms.unwrap_or(-1))
+            .with_transactional_id_pattern(filter.pattern.as_deref().map(codec::text));
+        let response = self.connection.call(&request, version).await?;
+        ClientError::check(response.error_code, None, || "listing transactions".to_owned())?;
+        let listed = response.transaction_states.iter().map(|listed| ListedTransaction {
+            id: listed.transactional_id.to_string(),
+            producer: ProducerId::new(listed.producer_id.0),
+            state: listed.transaction_state.to_string(),
+        });
+        Ok(listed.collect())
     }
 }
 

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 
-use super::{Client, ClientError};
+use super::{Client, ClientError, Cluster, Route};
 
 const VERSION: i16 = 0;
 
@@ -25,6 +25,40 @@ pub type ScramUsers = BTreeMap<String, Vec<(ScramMechanism, i32)>>;
 pub enum CredentialChange {
     Set(SaltedPassword),
     Delete(ScramMechanism),
+}
+
+impl Cluster {
+    pub async fn alter_user(
+        &mut self,
+        name: &str,
+        change: &CredentialChange,
+    ) -> Result<(), ClientError> {
+        let mut request = AlterUserScramCredentialsRequest::default();
+        match change {
+            CredentialChange::Set(password) => request.upsertions.push(
+                ScramCredentialUpsertion::default()
+                    .with_name(codec::text(name))
+                    .with_mechanism(password.mechanism as i8)
+                    .with_iterations(password.iterations)
+                    .with_salt(Bytes::from(password.salt.clone()))
+                    .with_salted_password(Bytes::copy_from_slice(password.salted.expose())),
+            ),
+            CredentialChange::Delete(mechanism) => request.deletions.push(
+                ScramCredentialDeletion::default()
+                    .with_name(codec::text(name))
+                    .with_mechanism(*mechanism as i8),
+            ),
+        }
+        self.on(Route::Controller, async |client| {
+            let response = client.connection.call(&request, VERSION).await?;
+            let [result] = &response.results[..] else {
+                return Err(client.connection.malformed("the response does not match the user"));
+            };
+            let message = result.error_message.as_deref();
+            ClientError::check(result.error_code, message, || format!("user {name}"))
+        })
+        .await
+    }
 }
 
 impl Client {
@@ -50,34 +84,5 @@ impl Client {
             users.insert(result.user.to_string(), credentials);
         }
         Ok(users)
-    }
-
-    pub async fn alter_user(
-        &mut self,
-        name: &str,
-        change: &CredentialChange,
-    ) -> Result<(), ClientError> {
-        let mut request = AlterUserScramCredentialsRequest::default();
-        match change {
-            CredentialChange::Set(password) => request.upsertions.push(
-                ScramCredentialUpsertion::default()
-                    .with_name(codec::text(name))
-                    .with_mechanism(password.mechanism as i8)
-                    .with_iterations(password.iterations)
-                    .with_salt(Bytes::from(password.salt.clone()))
-                    .with_salted_password(Bytes::copy_from_slice(password.salted.expose())),
-            ),
-            CredentialChange::Delete(mechanism) => request.deletions.push(
-                ScramCredentialDeletion::default()
-                    .with_name(codec::text(name))
-                    .with_mechanism(*mechanism as i8),
-            ),
-        }
-        let response = self.connection.call(&request, VERSION).await?;
-        let [result] = &response.results[..] else {
-            return Err(self.connection.malformed("the response does not match the user"));
-        };
-        let message = result.error_message.as_deref();
-        ClientError::check(result.error_code, message, || format!("user {name}"))
     }
 }

@@ -149,7 +149,7 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
     }
     acls.iter().try_for_each(check_acl).map_err(usage)?;
     let mut cluster = arguments.common.address.cluster().await?;
-    cluster.on(Route::Controller, async |client| client.create_acls(&acls).await).await?;
+    cluster.create_acls(&acls).await?;
     Ok(acls)
 }
 
@@ -159,7 +159,7 @@ async fn delete(arguments: &DeleteArguments) -> Result<Vec<Acl>, CommandError> {
         return list(filter, &arguments.common).await;
     }
     let mut cluster = arguments.common.address.cluster().await?;
-    Ok(cluster.on(Route::Controller, async |client| client.delete_acls(filter).await).await?)
+    Ok(cluster.delete_acls(filter).await?)
 }
 
 fn columns(acl: &Acl) -> [String; 7] {

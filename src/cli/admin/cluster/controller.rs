@@ -21,7 +21,7 @@ pub(super) async fn upgrade(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    match cluster.on(Route::Controller, async |client| client.feature_level(FEATURE).await).await? {
+    match cluster.feature_level(Route::Controller, FEATURE).await? {
         None => Err(failed(
             "the controller is a single node, or runs a release without cluster versions; restart \
              every broker with this release first",
@@ -30,9 +30,7 @@ pub(super) async fn upgrade(
             Ok(writeln!(out, "The cluster has version {version} already.")?)
         }
         Some(version) => {
-            cluster
-                .on(Route::Controller, async |client| client.raise_feature(FEATURE, NEWEST).await)
-                .await?;
+            cluster.raise_feature(FEATURE, NEWEST).await?;
             Ok(writeln!(out, "Raised the cluster version from {version} to {NEWEST}.")?)
         }
     }
@@ -53,6 +51,6 @@ pub(super) async fn unregister(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let id = BrokerId::new(arguments.id);
-    cluster.on(Route::Controller, async |client| client.unregister_broker(id).await).await?;
+    cluster.unregister_broker(id).await?;
     Ok(writeln!(out, "unregistered broker {id}")?)
 }

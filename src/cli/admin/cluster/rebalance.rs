@@ -9,8 +9,7 @@ use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::Table;
 use highwater_kafka_client::{
-    Client, Cluster, ClusterDescription, PartitionDescription, Reassignment, Route,
-    TopicDescription, Topics,
+    Cluster, ClusterDescription, PartitionDescription, Reassignment, TopicDescription, Topics,
 };
 use highwater_metadata::leaders::{is_coordinator_topic, is_led_by_controller};
 use highwater_metadata::rebalance::{self, Move};
@@ -54,9 +53,7 @@ pub(super) async fn run(
         return Ok(writeln!(out, "would move {count}")?);
     }
     for step in moves.chunks(STEP_PARTITIONS_MAX) {
-        cluster
-            .on(Route::Controller, async |client: &mut Client| client.reassign(step).await)
-            .await?;
+        cluster.reassign(step).await?;
         settled(&mut cluster).await?;
     }
     Ok(writeln!(out, "moved {count}")?)

@@ -34,10 +34,9 @@ pub(super) async fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    let brokers = cluster.on(Route::Any, Client::registered_brokers).await?;
+    let brokers = cluster.registered_brokers().await?;
     let described = cluster.describe(Topics::All).await?;
-    let version =
-        cluster.on(Route::Any, async |client| client.feature_level(FEATURE).await).await?;
+    let version = cluster.feature_level(Route::Any, FEATURE).await?;
     let mut rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
     for row in rows.iter_mut().filter(|row| !row.broker.is_fenced) {
         row.store_requests = store_requests(&mut cluster, row.broker.address.id).await;

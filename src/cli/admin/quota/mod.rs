@@ -134,9 +134,7 @@ async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
     let changes: Vec<_> =
         quotas.iter().map(|quota| (quota.key.as_str(), Some(quota.value))).collect();
     let mut cluster = arguments.common.address.cluster().await?;
-    cluster
-        .on(Route::Controller, async |client| client.alter_quotas(&entity, &changes).await)
-        .await?;
+    cluster.alter_quotas(&entity, &changes).await?;
     Ok(quotas)
 }
 
@@ -144,12 +142,10 @@ async fn delete(arguments: &DeleteArguments) -> Result<Vec<Quota>, CommandError>
     let entity = arguments.entity.entity()?;
     let keys = &arguments.keys;
     let mut cluster = arguments.common.address.cluster().await?;
-    let mut quotas = cluster.on(Route::Any, async |client| client.quotas_of(&entity).await).await?;
+    let mut quotas = cluster.quotas_of(&entity).await?;
     quotas.retain(|quota| keys.is_empty() || keys.iter().any(|key| key.name() == quota.key));
     let changes: Vec<_> = quotas.iter().map(|quota| (quota.key.as_str(), None)).collect();
-    cluster
-        .on(Route::Controller, async |client| client.alter_quotas(&entity, &changes).await)
-        .await?;
+    cluster.alter_quotas(&entity, &changes).await?;
     Ok(quotas)
 }
 

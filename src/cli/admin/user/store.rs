@@ -108,7 +108,7 @@ impl UserStore {
             Self::Stopped(node) => return alter_stopped(*node, name, changes).map(|()| 0),
         };
         alter_running(&mut cluster, name, changes).await?;
-        let tokens = cluster.on(Route::Any, async |client| client.describe_tokens(&[]).await).await;
+        let tokens = cluster.describe_tokens(&[]).await;
         Ok(tokens.iter().flatten().filter(|(token, _)| token.owner.name() == name).count())
     }
 }
@@ -120,7 +120,7 @@ async fn alter_running(
     changes: &[CredentialChange],
 ) -> Result<(), CommandError> {
     for change in changes {
-        cluster.on(Route::Controller, async |client| client.alter_user(name, change).await).await?;
+        cluster.alter_user(name, change).await?;
     }
     Ok(())
 }

@@ -123,7 +123,7 @@ async fn add(
             writeln!(out, "Adding ACLs for resource `{pattern}`: \n {}\n", indented(&new))?;
             let acls: Result<Vec<_>, _> = new.iter().map(|entry| entry.on(pattern)).collect();
             let acls = acls.map_err(|error| Failure::illegal_argument(error.to_string()))?;
-            cluster.on(Route::Controller, async |client| client.create_acls(&acls).await).await?;
+            cluster.create_acls(&acls).await?;
         }
     }
     Ok(())
@@ -145,7 +145,7 @@ async fn remove(
         }
         for entry in entries.iter().map(Some).chain(entries.is_empty().then_some(None)) {
             let filter = filter(Some(pattern), entry);
-            cluster.on(Route::Controller, async |client| client.delete_acls(filter).await).await?;
+            cluster.delete_acls(filter).await?;
         }
     }
     Ok(())

@@ -113,17 +113,14 @@ impl Selection {
     ) -> Result<(), Failure> {
         let entity = self.entity()?;
         let changes = self.quota_changes(&entity, changes)?;
-        let current =
-            cluster.on(Route::Any, async |client| client.quotas_of(&entity).await).await?;
+        let current = cluster.quotas_of(&entity).await?;
         let removed = changes.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| *key);
         let not_set: Vec<_> =
             removed.filter(|key| current.iter().all(|quota| quota.key != *key)).collect();
         if !not_set.is_empty() {
             return Err(message(&format!("Invalid config(s): {}", not_set.join(","))));
         }
-        cluster
-            .on(Route::Controller, async |client| client.alter_quotas(&entity, &changes).await)
-            .await?;
+        cluster.alter_quotas(&entity, &changes).await?;
         let kind = singular(self.0[0].0);
         match self.0[0].1.as_ref().and_then(Name::as_str) {
             Some(name) => {

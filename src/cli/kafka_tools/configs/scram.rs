@@ -66,7 +66,7 @@ pub(super) async fn alter(
         message("SCRAM credentials belong to one user; name it with --entity-name or --user")
     })?;
     for change in changes {
-        cluster.on(Route::Controller, async |client| client.alter_user(user, change).await).await?;
+        cluster.alter_user(user, change).await?;
     }
     Ok(writeln!(out, "Completed updating config for user {}.", printable(user))?)
 }

@@ -12,11 +12,11 @@ use highwater_log::Isolation;
 use highwater_types::error_code::ErrorCode;
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
+use super::Cluster;
 use super::partitions::Repeat;
 use super::routing::take_open;
-use super::{Cluster, PartitionKey};
 use crate::data::{FetchLimits, FetchPosition, FetchedPartition};
-use crate::{Client, ClientError, Topics};
+use crate::{Client, ClientError, PartitionKey, Topics};
 
 /// The pause before a partition is fetched again after an error.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);

@@ -5,14 +5,10 @@
 //! cancel safe: a connection leaves the pool for the duration of a request, so a cancelled request
 //! closes it.
 
-mod admin;
+mod coordinators;
 mod fetcher;
-mod groups;
-mod many_groups;
 mod partitions;
-mod producer;
 mod routing;
-mod transaction;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,13 +19,12 @@ use highwater_kafka::ErrorCode;
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
+pub use self::coordinators::Completeness;
+pub(crate) use self::coordinators::merge;
 pub use self::fetcher::Fetcher;
-pub use self::groups::Completeness;
-pub use self::producer::{Producer, Sequence};
+pub(crate) use self::partitions::Repeat;
 pub use self::routing::Route;
-pub use self::transaction::Transactions;
 use super::connection::Connection;
-pub use super::data::PartitionKey;
 use super::retry::Deadline;
 use super::{Client, ClientError, Connect, Topics};
 
@@ -67,7 +62,7 @@ pub struct Cluster {
     /// The address of each live broker by node id.
     brokers: BTreeMap<i32, String>,
     /// Whether the metadata has ever listed more than one broker.
-    has_several_brokers: bool,
+    pub(crate) has_several_brokers: bool,
     controller: i32,
     /// The leader of each partition by topic; -1 while there is none.
     leaders: HashMap<String, HashMap<PartitionIndex, i32>>,

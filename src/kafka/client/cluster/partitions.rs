@@ -5,20 +5,18 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use highwater_kafka::ErrorCode;
 use highwater_log::Isolation;
-use highwater_types::{Offset, PartitionIndex, TransactionMarker};
+use highwater_types::{Offset, PartitionIndex};
 
 use super::routing::take_open;
 use super::{Cluster, Route};
-use crate::{
-    ActiveProducer, Client, ClientError, FetchFrom, FetchedPartition, ListedPartition, OffsetAt,
-};
+use crate::{Client, ClientError, FetchFrom, FetchedPartition, ListedPartition, OffsetAt};
 
 /// A result for each of several partitions.
 pub(super) type PerPartition<T> = Vec<(PartitionIndex, Result<T, ClientError>)>;
 
 /// Whether a request may be repeated if it is unknown whether it took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Repeat {
+pub(crate) enum Repeat {
     Safe,
     /// A repeated request would take effect twice.
     OnlyIfRejected,
@@ -55,50 +53,14 @@ impl Cluster {
         Ok(offsets)
     }
 
-    /// Deletes the records below an offset in each partition, and returns the new log start
-    /// offsets, sorted by partition. [`Offset::NONE`] stands for the high watermark.
-    pub async fn delete_records(
-        &mut self,
-        topic: &str,
-        below: &BTreeMap<PartitionIndex, Offset>,
-    ) -> Vec<(PartitionIndex, Result<Offset, ClientError>)> {
-        let partitions: Vec<PartitionIndex> = below.keys().copied().collect();
-        self.on_leaders(topic, &partitions, Repeat::Safe, async |client, led| {
-            let offsets: Vec<_> = led.iter().map(|index| (*index, below[index])).collect();
-            client.delete_records(topic, &offsets).await
-        })
-        .await
-    }
-
     pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<FetchedPartition, ClientError> {
         let route = Route::Leader(from.topic, from.partition);
         self.on(route, async |client| client.fetch_partition(from).await).await
     }
 
-    /// Lists the active producers of a partition, sorted by producer id.
-    pub async fn describe_producers(
-        &mut self,
-        topic: &str,
-        partition: PartitionIndex,
-    ) -> Result<Vec<ActiveProducer>, ClientError> {
-        let route = Route::Leader(topic, partition);
-        self.on(route, async |client| client.describe_producers(topic, partition).await).await
-    }
-
-    /// Writes a transaction marker to one partition, bypassing the coordinator.
-    pub async fn write_marker(
-        &mut self,
-        topic: &str,
-        partition: PartitionIndex,
-        marker: &TransactionMarker,
-    ) -> Result<(), ClientError> {
-        let route = Route::Leader(topic, partition);
-        self.on(route, async |client| client.write_marker(topic, partition, marker).await).await
-    }
-
     /// Runs `call` concurrently on each leader with the partitions that it leads, and repeats it
     /// until the timeout for those whose leader has moved. The results are sorted by partition.
-    pub(super) async fn on_leaders<T>(
+    pub(crate) async fn on_leaders<T>(
         &mut self,
         topic: &str,
         partitions: &[PartitionIndex],

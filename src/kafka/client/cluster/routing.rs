@@ -26,6 +26,13 @@ pub enum Route<'a> {
     Coordinator(Coordinated<'a>),
 }
 
+impl<'a> Route<'a> {
+    /// The coordinator of a group.
+    pub(crate) fn group(id: &'a str) -> Self {
+        Self::Coordinator(Coordinated::Group(id))
+    }
+}
+
 impl Cluster {
     /// Describes the cluster and the requested topics, without creating any. A topic that does not
     /// exist is an error.
@@ -58,7 +65,7 @@ impl Cluster {
     }
 
     /// Takes a connection out of the pool, or opens one. Makes one attempt.
-    pub(super) fn acquire<'a>(
+    pub(crate) fn acquire<'a>(
         &'a mut self,
         route: Route<'a>,
     ) -> BoxFuture<'a, Result<Client, ClientError>> {
@@ -88,7 +95,7 @@ impl Cluster {
     }
 
     /// Returns a connection to the pool, unless its last request left it unusable.
-    pub(super) fn release(&mut self, client: Client, error: Option<&ClientError>) {
+    pub(crate) fn release(&mut self, client: Client, error: Option<&ClientError>) {
         if error.is_none_or(|error| error.code().is_some()) {
             self.connections.insert(client.address().to_owned(), client);
         }
@@ -99,9 +106,13 @@ impl Cluster {
         match route {
             Route::Any | Route::Broker(_) => {}
             Route::Controller => self.controller = -1,
-            Route::Leader(topic, _) => drop(self.leaders.remove(topic)),
+            Route::Leader(topic, _) => self.forget_leaders(topic),
             Route::Coordinator(of) => drop(self.coordinators.remove(&coordinator_key(of))),
         }
+    }
+
+    pub(crate) fn forget_leaders(&mut self, topic: &str) {
+        self.leaders.remove(topic);
     }
 
     /// Requests the leaders of a topic unless those of `partitions` are cached. Makes one attempt.
