@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Client, Topics};
 
@@ -19,7 +20,7 @@ const FLAGS: &[Flag] = &[BOOTSTRAP_SERVER, COMMAND_CONFIG];
 
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         let mut cluster = config.connect().await?;
         let brokers = cluster.describe(Topics::None).await?.brokers;
         for (id, versions) in cluster.on_every_broker(Client::api_versions).await? {

@@ -2,9 +2,10 @@
 
 use std::io::Write;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_types::BrokerId;
@@ -27,7 +28,7 @@ const FLAGS: &[Flag] = &[
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let id = flags.parsed("id")?.map(BrokerId::new);
     let connect = async || Ok::<_, Failure>(admin_config(flags)?.connect().await?);
-    block_on(async {
+    connect::run(async {
         match (&flags.operands[..], id) {
             ([command], None) if command == "cluster-id" => {
                 let id = connect().await?.describe(Topics::None).await?.cluster_id;

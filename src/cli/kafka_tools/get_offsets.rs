@@ -4,10 +4,11 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::process::ExitCode;
 
+use highwater_cli_base::connect;
 use highwater_cli_base::kafka_tools::client_config::COMMAND_CONFIG;
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag};
-use highwater_cli_base::kafka_tools::{Tool, block_on, topic_pattern};
+use highwater_cli_base::kafka_tools::{Tool, topic_pattern};
 use highwater_kafka_client::{OffsetAt, Topics};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
@@ -51,7 +52,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let rules = rules(flags)?;
     let at = parse_time(flags.value("time")?.unwrap_or(TIMES[0]))?;
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         let mut cluster = config.connect().await?;
         let mut topics = cluster.describe(Topics::All).await?.topics;
         topics.retain(|topic| !(topic.internal && flags.has("exclude-internal-topics")));

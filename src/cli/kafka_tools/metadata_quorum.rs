@@ -2,10 +2,11 @@
 
 use std::io::{self, Write};
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Quorum, QuorumReplica, Topics};
 
@@ -46,7 +47,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         return Err(Failure::Message(format!("{one} {message}")));
     }
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         let mut cluster = config.connect().await?;
         let quorum = cluster.describe_quorum().await?;
         if flags.has("replication") {

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::groups::CONSUMER_GROUP_DESCRIBE_VERSION;
-use super::{Client, ClientError, Cluster, Route};
+use super::{Call, Client, ClientError, Cluster, Route};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const ALTER_CONFIGS_VERSION: i16 = 1;
@@ -165,17 +165,19 @@ impl ConfigChange {
 
 impl Cluster {
     /// The configs of a resource with their sources and synonyms, sorted by name.
-    pub async fn describe_configs(
-        &mut self,
-        resource: ConfigResource<'_>,
-    ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let route = resource.broker().map_or(Route::Any, Route::Broker);
-        self.on(route, async |client| {
-            let mut results =
-                client.describe_resources(&[resource], true, |_, entries| entries).await?;
-            results.pop().expect("there is a result for each resource")
+    pub fn describe_configs<'a>(
+        &'a mut self,
+        resource: ConfigResource<'a>,
+    ) -> Call<'a, Vec<ConfigEntry>> {
+        Box::pin(async move {
+            let route = resource.broker().map_or(Route::Any, Route::Broker);
+            self.on(route, async |client| {
+                let mut results =
+                    client.describe_resources(&[resource], true, |_, entries| entries).await?;
+                results.pop().expect("there is a result for each resource")
+            })
+            .await
         })
-        .await
     }
 
     /// The values of those configs that have one.
@@ -190,25 +192,27 @@ impl Cluster {
     }
 
     /// Applies all `changes` or none (KIP-339). Does not wait for other brokers to apply them.
-    pub async fn alter_configs(
-        &mut self,
-        resource: ConfigResource<'_>,
-        changes: &[ConfigChange],
-    ) -> Result<(), ClientError> {
-        let route = resource.broker().map_or(Route::Controller, Route::Broker);
-        let (kind, name) = resource.encode();
-        let altered = AlterConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(name)
-            .with_configs(changes.iter().map(ConfigChange::encode).collect());
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![altered]);
-        self.on(route, async |client| {
-            let response = client.connection.call(&request, ALTER_CONFIGS_VERSION).await?;
-            let result = client.connection.require(response.responses.first(), "resource")?;
-            let message = result.error_message.as_deref();
-            ClientError::check(result.error_code, message, || resource.to_string())
+    pub fn alter_configs<'a>(
+        &'a mut self,
+        resource: ConfigResource<'a>,
+        changes: &'a [ConfigChange],
+    ) -> Call<'a, ()> {
+        Box::pin(async move {
+            let route = resource.broker().map_or(Route::Controller, Route::Broker);
+            let (kind, name) = resource.encode();
+            let altered = AlterConfigsResource::default()
+                .with_resource_type(kind)
+                .with_resource_name(name)
+                .with_configs(changes.iter().map(ConfigChange::encode).collect());
+            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![altered]);
+            self.on(route, async |client| {
+                let response = client.connection.call(&request, ALTER_CONFIGS_VERSION).await?;
+                let result = client.connection.require(response.responses.first(), "resource")?;
+                let message = result.error_message.as_deref();
+                ClientError::check(result.error_code, message, || resource.to_string())
+            })
+            .await
         })
-        .await
     }
 
     /// The largest batch that a topic accepts; `None` if the broker does not report it.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
 use super::groups::{group_id, group_label};
-use super::{Client, ClientError, Cluster, Route};
+use super::{Call, Client, ClientError, Cluster, Route};
 
 /// The last version that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
@@ -99,13 +99,12 @@ impl Cluster {
     }
 
     /// All committed offsets of a group, sorted by topic and partition.
-    pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
-        self.on(Route::group(group), async |client| {
+    pub fn committed<'a>(&'a mut self, group: &'a str) -> Call<'a, Vec<CommittedOffset>> {
+        Box::pin(self.on(Route::group(group), async move |client| {
             let mut committed = Ok(Vec::new());
             client.committed_of(&[group], 1, |_, result| committed = result).await?;
             Ok(committed?.into_iter().map(|(offset, _)| offset).collect())
-        })
-        .await
+        }))
     }
 
     /// Passes the committed offsets of each group to `visit` once, or why they cannot be read.

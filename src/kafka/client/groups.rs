@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 
 use super::assignment::assigned_partitions;
 use super::cluster::merge;
-use super::{Client, ClientError, Cluster, Completeness, Route};
+use super::{Call, Client, ClientError, Cluster, Completeness, Route};
 
 const LIST_GROUPS_VERSION: i16 = 5;
 /// The first ListGroups version with group types.
@@ -89,14 +89,16 @@ pub struct GroupMember {
 impl Cluster {
     /// Lists the groups of all brokers, sorted by id. An empty filter matches all. Fails if some
     /// groups have no coordinator.
-    pub async fn list_groups(
-        &mut self,
-        states: &[String],
-        types: &[String],
-    ) -> Result<Vec<ListedGroup>, ClientError> {
-        let list = async |client: &mut Client| client.list_groups(states, types).await;
-        let lists = self.on_every_coordinator(OFFSETS_TOPIC, list).await?;
-        Ok(self.merge_groups(lists))
+    pub fn list_groups<'a>(
+        &'a mut self,
+        states: &'a [String],
+        types: &'a [String],
+    ) -> Call<'a, Vec<ListedGroup>> {
+        Box::pin(async move {
+            let list = async |client: &mut Client| client.list_groups(states, types).await;
+            let lists = self.on_every_coordinator(OFFSETS_TOPIC, list).await?;
+            Ok(self.merge_groups(lists))
+        })
     }
 
     /// Lists the groups whose coordinators are up, sorted by id.
@@ -118,14 +120,13 @@ impl Cluster {
     }
 
     /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
-    pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
-        self.on(Route::group(group), async |client| {
+    pub fn describe_group<'a>(&'a mut self, group: &'a str) -> Call<'a, GroupDescription> {
+        Box::pin(self.on(Route::group(group), async move |client| {
             match client.describe_consumer_group(group).await {
                 Err(error) if may_be_classic(&error) => client.describe_classic_group(group).await,
                 result => result,
             }
-        })
-        .await
+        }))
     }
 
     /// Fails with GROUP_ID_NOT_FOUND if there is no streams group with this id.

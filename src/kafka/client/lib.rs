@@ -7,7 +7,8 @@
 //! broker, so make other calls only to trusted brokers.
 //!
 //! An async function is compiled in each crate that awaits it. Those that every request passes
-//! through return boxed futures, so that they are compiled once, and optimized.
+//! through, and the large ones that several crates await, return boxed futures. So they are
+//! compiled once, and optimized.
 
 #![deny(unsafe_code)]
 
@@ -39,6 +40,7 @@ mod users;
 
 use std::collections::HashSet;
 
+use futures_util::future::LocalBoxFuture;
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
@@ -70,6 +72,9 @@ pub use self::transactions::{
     ActiveProducer, ListedTransaction, TransactionDescription, TransactionFilter,
 };
 pub use self::users::{CredentialChange, ScramUsers};
+
+/// A call that several crates await.
+pub type Call<'a, T> = LocalBoxFuture<'a, Result<T, ClientError>>;
 
 /// A connection to one broker, with negotiated API versions.
 #[derive(Debug)]

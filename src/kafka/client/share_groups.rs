@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 };
 
 use super::groups::{group_id, group_label};
-use super::{Client, ClientError, Cluster, PartitionKey, Route};
+use super::{Call, Client, ClientError, Cluster, PartitionKey, Route};
 
 const DESCRIBE_VERSION: i16 = 1;
 const DESCRIBE_OFFSETS_VERSION: i16 = 1;
@@ -81,13 +81,12 @@ impl Cluster {
     }
 
     /// All partitions for which the group has state, sorted by topic and partition.
-    pub async fn share_offsets(&mut self, group: &str) -> Result<Vec<ShareOffset>, ClientError> {
-        self.on(Route::group(group), async |client| {
+    pub fn share_offsets<'a>(&'a mut self, group: &'a str) -> Call<'a, Vec<ShareOffset>> {
+        Box::pin(self.on(Route::group(group), async move |client| {
             let mut offsets = Ok(Vec::new());
             client.share_offsets_of(&[group], 1, |_, result| offsets = result).await?;
             offsets
-        })
-        .await
+        }))
     }
 
     /// Like [`Self::committed_of`], for share groups.

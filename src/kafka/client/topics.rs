@@ -22,7 +22,7 @@ use kafka_protocol::messages::{
 };
 
 use super::cluster::Repeat;
-use super::{Client, ClientError, Cluster, Deadline, Route, Topics};
+use super::{Call, Client, ClientError, Cluster, Deadline, Route, Topics};
 
 /// How long to wait for the leaders of a new topic.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -80,23 +80,25 @@ impl Cluster {
     }
 
     /// Raises the partition count of a topic to `total`.
-    pub async fn create_partitions(&mut self, topic: &str, total: i32) -> Result<(), ClientError> {
-        let grown = CreatePartitionsTopic::default()
-            .with_name(topic_name(topic))
-            .with_count(total)
-            .with_assignments(None);
-        let request = CreatePartitionsRequest::default()
-            .with_topics(vec![grown])
-            .with_timeout_ms(CHANGE_TIMEOUT_MS);
-        self.on(Route::Controller, async |client| {
-            let response = client.connection.call(&request, CREATE_PARTITIONS_VERSION).await?;
-            let result = client.connection.require(response.results.first(), "topic")?;
-            let message = result.error_message.as_deref();
-            ClientError::check(result.error_code, message, || format!("topic {topic}"))
+    pub fn create_partitions<'a>(&'a mut self, topic: &'a str, total: i32) -> Call<'a, ()> {
+        Box::pin(async move {
+            let grown = CreatePartitionsTopic::default()
+                .with_name(topic_name(topic))
+                .with_count(total)
+                .with_assignments(None);
+            let request = CreatePartitionsRequest::default()
+                .with_topics(vec![grown])
+                .with_timeout_ms(CHANGE_TIMEOUT_MS);
+            self.on(Route::Controller, async |client| {
+                let response = client.connection.call(&request, CREATE_PARTITIONS_VERSION).await?;
+                let result = client.connection.require(response.results.first(), "topic")?;
+                let message = result.error_message.as_deref();
+                ClientError::check(result.error_code, message, || format!("topic {topic}"))
+            })
+            .await?;
+            self.await_partition_count(topic, |count| count >= total.unsigned_abs() as usize).await;
+            Ok(())
         })
-        .await?;
-        self.await_partition_count(topic, |count| count >= total.unsigned_abs() as usize).await;
-        Ok(())
     }
 
     /// Deletes the records below an offset in each partition, and returns the new log start

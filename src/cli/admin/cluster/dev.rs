@@ -11,7 +11,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
 use highwater_cli_base::process::{Signals, write_line};
-use highwater_cli_base::{CommandError, failed, usage};
+use highwater_cli_base::{CommandError, connect, failed, usage};
 use highwater_config::{ETCD, STORE};
 use highwater_env::{self as env, Clock, Env, Shutdown};
 use highwater_testing::ReservedPorts;
@@ -45,7 +45,7 @@ pub struct DevArguments {
 }
 
 pub(super) fn run(env: &Env, arguments: &DevArguments) -> Result<(), CommandError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = connect::runtime()?;
     // Install the handlers first: a signal must not kill the process once it has a directory.
     let mut signals = runtime.block_on(async { Signals::new() })?;
     let root = tempfile::Builder::new().prefix("highwater-cluster-").tempdir()?;

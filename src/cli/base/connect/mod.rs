@@ -5,19 +5,19 @@ mod properties;
 pub mod registry;
 mod security;
 
-use std::future::Future;
 use std::io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
 use std::io::{self, Write};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_config::advice_for_group_range;
-use highwater_config::resolve_client_placeholders;
+use highwater_config::{advice_for_group_range, resolve_client_placeholders};
 use highwater_env as env;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, ClusterOptions};
 use highwater_security::{ClientProperties, ClientSecurity};
+use tokio::runtime::{Builder, Runtime};
 
 pub use self::properties::read_properties;
 use self::properties::{Origins, PropertyFlags};
@@ -153,12 +153,16 @@ pub(super) fn unused_keys(keys: impl Iterator<Item = String>) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-/// Runs an asynchronous command on a new single-threaded runtime.
-pub fn run<F>(command: F) -> Result<(), CommandError>
-where
-    F: Future<Output = Result<(), CommandError>>,
-{
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
+/// Runs an asynchronous command on a new single-threaded runtime. It is boxed, so that the
+/// runtime's loop is not compiled again for each command.
+pub fn run<E: From<io::Error>>(future: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+    let future: Pin<Box<dyn Future<Output = _> + '_>> = Box::pin(future);
+    runtime()?.block_on(future)
+}
+
+/// A runtime on the current thread.
+pub fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
 }
 
 impl From<ClientError> for CommandError {

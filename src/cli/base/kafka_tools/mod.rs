@@ -87,11 +87,6 @@ fn report_uncaught(exception: &Exception, _: &[String], _: &mut dyn Write) -> io
     Ok(ExitCode::FAILURE)
 }
 
-/// Runs the asynchronous part of a tool on a new single-threaded runtime.
-pub fn block_on(tool: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(tool)
-}
-
 /// Compiles an expression that must match a whole topic name, like Java's `Matcher.matches`.
 pub fn topic_pattern(text: &str) -> Result<Regex, Failure> {
     // The first check rejects `a)|(b`, which would escape the anchors.

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Route};
 use highwater_security::acl::{Acl, AclFields};
@@ -62,7 +63,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     flags.exclude("principal", &["add", "remove"])?;
     let selection = Selection::parse(flags)?;
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         let cluster = &mut config.connect().await?;
         match action {
             "list" => list(cluster, &selection, &flags.values("principal"), out).await,

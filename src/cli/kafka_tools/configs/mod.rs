@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Properties,
 };
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Client, Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, Route, Topics,
@@ -75,7 +76,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let entity = Entity::parse(flags)?;
     let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         match (changes, entity.resource) {
             (None, _) => describe(flags, &mut config.connect().await?, entity, out).await,
             (Some(changes), Some(resource)) => {
@@ -107,7 +108,7 @@ fn run_for_quotas(
         return Ok(());
     }
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         let mut cluster = config.connect().await?;
         match (credentials, changes) {
             (Some(changes), _) => scram::alter(&mut cluster, users.flatten(), &changes, out).await,

@@ -8,12 +8,13 @@ mod table;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
 };
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, ListedGroup};
 
@@ -89,7 +90,7 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let action = check(flags)?;
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         match action {
             "list" => list(flags, &config, out).await,
             "describe" => describe::describe(flags, &config, out).await,

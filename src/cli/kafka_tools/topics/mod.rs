@@ -5,12 +5,13 @@ mod describe;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use highwater_cli_base::connect;
 use highwater_cli_base::kafka_tools::client_config::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
 };
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on, topic_pattern};
+use highwater_cli_base::kafka_tools::{Tool, topic_pattern};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, NewTopic, TopicDescription, Topics};
 use highwater_types::Uuid;
@@ -68,7 +69,7 @@ const ONLY_WITH: &[(&[&str], &[&str])] = &[
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let action = check(flags)?;
     let config = admin_config(flags)?;
-    block_on(async {
+    connect::run(async {
         if action == "create" {
             return create(flags, &config, out).await;
         }

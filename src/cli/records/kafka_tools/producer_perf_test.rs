@@ -3,10 +3,11 @@
 use std::io::Write;
 
 use clap::Parser;
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, ClientConfig, Properties};
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 
 use super::console_producer::sender_options;
 use crate::bench::{Workload, run_workload};
@@ -50,7 +51,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         let notice = "has been deprecated and will be removed in a future version";
         writeln!(out, "Option --{old} {notice}. Use --{new} instead.")?;
     }
-    block_on(async { Ok(run_workload(config.connect().await?, &workload, out).await?) })
+    connect::run(async { Ok(run_workload(config.connect().await?, &workload, out).await?) })
 }
 
 fn workload(flags: &Flags, properties: &mut Properties) -> Result<Workload, Failure> {

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use highwater_env::ByteBudget;
 use highwater_kafka::ErrorCode;
 use highwater_security::ClientSecurity;
@@ -121,17 +122,27 @@ impl Cluster {
     ) -> Result<T, ClientError> {
         let mut deadline = self.deadline();
         loop {
-            let error = match self.once(route, &mut call).await {
+            match self.once(route, &mut call).await {
                 Ok(value) => return Ok(value),
-                Err(error) => error,
-            };
-            if error.is_disconnect() || self.is_retriable(&error) {
-                self.forget(route);
-            }
-            if !(self.is_retriable(&error) && deadline.wait_for_retry().await) {
-                return Err(error);
+                Err(error) => self.wait_for_retry(route, error, &mut deadline).await?,
             }
         }
+    }
+
+    /// Drops the metadata that may have caused `error`, and returns it if there is no retry.
+    fn wait_for_retry<'a>(
+        &mut self,
+        route: Route<'_>,
+        error: ClientError,
+        deadline: &'a mut Deadline,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        let is_retriable = self.is_retriable(&error);
+        if is_retriable || error.is_disconnect() {
+            self.forget(route);
+        }
+        Box::pin(async move {
+            if is_retriable && deadline.wait_for_retry().await { Ok(()) } else { Err(error) }
+        })
     }
 
     /// Like [`Cluster::on`], without retries.

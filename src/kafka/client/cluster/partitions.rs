@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use highwater_kafka::ErrorCode;
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
@@ -25,17 +25,19 @@ pub(crate) enum Repeat {
 impl Cluster {
     /// Looks up an offset in each of several partitions of a topic. The results are sorted by
     /// partition.
-    pub async fn list_offsets(
-        &mut self,
-        topic: &str,
-        partitions: &[PartitionIndex],
+    pub fn list_offsets<'a>(
+        &'a mut self,
+        topic: &'a str,
+        partitions: &'a [PartitionIndex],
         at: OffsetAt,
         isolation: Isolation,
-    ) -> Vec<ListedPartition> {
-        self.on_leaders(topic, partitions, Repeat::Safe, async |client, led| {
-            client.list_offsets(topic, led, at, isolation).await
+    ) -> LocalBoxFuture<'a, Vec<ListedPartition>> {
+        Box::pin(async move {
+            self.on_leaders(topic, partitions, Repeat::Safe, async |client, led| {
+                client.list_offsets(topic, led, at, isolation).await
+            })
+            .await
         })
-        .await
     }
 
     /// Like [`Cluster::list_offsets`], but fails unless every partition has an offset.

@@ -8,7 +8,7 @@ use highwater_kafka::ErrorCode;
 use highwater_types::PartitionIndex;
 
 use super::Cluster;
-use crate::{Client, ClientError, ClusterDescription, Coordinated, Topics};
+use crate::{Call, Client, ClientError, ClusterDescription, Coordinated, Topics};
 
 /// After this long without a response, another broker is asked for the metadata.
 const METADATA_SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -36,21 +36,20 @@ impl<'a> Route<'a> {
 impl Cluster {
     /// Describes the cluster and the requested topics, without creating any. A topic that does not
     /// exist is an error.
-    pub async fn describe(
-        &mut self,
-        topics: Topics<'_>,
-    ) -> Result<ClusterDescription, ClientError> {
-        // Later attempts get the whole timeout, since all brokers may be that slow.
-        let mut has_alternative = self.brokers.len() > 1;
-        let describe = async |client: &mut Client| {
-            if std::mem::take(&mut has_alternative) {
-                client.connection.limit_next_timeout(METADATA_SILENCE_MAX);
-            }
-            client.describe(topics).await
-        };
-        let described = self.on(Route::Any, describe).await?;
-        self.learn(&described);
-        Ok(described)
+    pub fn describe<'a>(&'a mut self, topics: Topics<'a>) -> Call<'a, ClusterDescription> {
+        Box::pin(async move {
+            // Later attempts get the whole timeout, since all brokers may be that slow.
+            let mut has_alternative = self.brokers.len() > 1;
+            let describe = async |client: &mut Client| {
+                if std::mem::take(&mut has_alternative) {
+                    client.connection.limit_next_timeout(METADATA_SILENCE_MAX);
+                }
+                client.describe(topics).await
+            };
+            let described = self.on(Route::Any, describe).await?;
+            self.learn(&described);
+            Ok(described)
+        })
     }
 
     /// Describes a topic, and lets the broker create it if `auto.create.topics.enable` allows.
@@ -184,12 +183,14 @@ impl Cluster {
             // The only broker is the one that responded. The address that reached it also works
             // where the advertised one does not, as behind a container's port mapping.
             [only] if !self.has_several_brokers => {
-                self.brokers = [(only.id, self.preferred.clone())].into();
+                self.brokers.clear();
+                self.brokers.insert(only.id, self.preferred.clone());
             }
             all => {
                 let addresses =
                     all.iter().map(|one| (one.id, format!("{}:{}", one.host, one.port)));
-                self.brokers = addresses.collect();
+                self.brokers.clear();
+                self.brokers.extend(addresses);
             }
         }
         for topic in &described.topics {

@@ -8,10 +8,11 @@ mod options;
 use std::collections::HashMap;
 use std::io::Write;
 
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, Properties};
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log, to_stderr};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, GroupType};
@@ -78,7 +79,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         count: 0,
         unprintable: None,
     };
-    let result = block_on(printer.consume(out)).map_err(|failure| match failure {
+    let result = connect::run(printer.consume(out)).map_err(|failure| match failure {
         Failure::Thrown(exception) => {
             log_termination(&exception);
             Failure::Reported

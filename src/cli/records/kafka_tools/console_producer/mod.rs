@@ -7,10 +7,11 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
+use highwater_cli_base::connect;
+use highwater_cli_base::kafka_tools::Tool;
 use highwater_cli_base::kafka_tools::client_config::{ClientConfig, Properties, invalid};
 use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, block_on};
 use highwater_types::PartitionIndex;
 
 use self::line_format::LineFormat;
@@ -88,7 +89,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let options = sender_options(topic, &mut properties)?;
     let is_round_robin = properties.take_if_equal("partitioner.class", ROUND_ROBIN);
     properties.finish()?;
-    block_on(async {
+    connect::run(async {
         let mut cluster = config.connect().await?;
         let described = cluster.auto_create_topic(topic).await?;
         let mut sender = Sender::new(cluster, &described, options).await?;
