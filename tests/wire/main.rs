@@ -17,6 +17,7 @@ mod broker;
 mod calls;
 mod captures;
 mod client;
+mod client_formats;
 mod codecs;
 mod configs;
 mod connections;

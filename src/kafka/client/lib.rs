@@ -13,7 +13,7 @@
 #![deny(unsafe_code)]
 
 mod acls;
-mod assignment;
+pub mod assignment;
 mod brokers;
 mod cluster;
 mod configs;
@@ -47,7 +47,7 @@ use highwater_types::PartitionIndex;
 pub use self::brokers::{Reassignment, RegisteredBroker};
 pub use self::cluster::{Cluster, ClusterOptions, Completeness, Fetcher, Route};
 pub use self::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
-pub use self::connection::{Connect, REQUEST_TIMEOUT};
+pub use self::connection::{Connect, REQUEST_TIMEOUT, complete_address};
 use self::connection::{Connection, bootstrap_addresses};
 pub use self::coordinator::Coordinated;
 pub use self::data::{

@@ -22,6 +22,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 
 use self::login::Session;
+pub use self::transport::complete_address;
 use self::transport::{
     Memory, Silence, Transport, charged, is_closed, response_bytes_max, tls_failure,
 };

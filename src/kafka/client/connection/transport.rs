@@ -189,7 +189,7 @@ pub(super) fn response_bytes_max(memory: Memory<'_>) -> usize {
 }
 
 /// As in Java, `:9092` is a port of this host. As in librdkafka, the default port is 9092.
-fn complete_address(address: &str) -> String {
+pub fn complete_address(address: &str) -> String {
     if address.starts_with(':') {
         format!("localhost{address}")
     } else if address.ends_with(']') || !address.contains(':') {
@@ -216,10 +216,4 @@ pub(super) fn charged(bytes: Bytes, permit: Option<BytePermit>) -> Bytes {
         Some(_permit) => Bytes::from_owner(Charged { bytes, _permit }),
         None => bytes,
     }
-}
-
-#[test]
-fn an_address_gets_the_host_or_the_port_that_it_lacks() {
-    let completed = [":1", "kafka", "[::1]", "kafka:1", "[::1]:1"].map(complete_address);
-    assert_eq!(completed, ["localhost:1", "kafka:9092", "[::1]:9092", "kafka:1", "[::1]:1"]);
 }

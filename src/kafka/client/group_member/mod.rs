@@ -3,7 +3,6 @@
 //!
 //! The owner calls [`Member::heartbeat`] regularly. All calls are cancel safe.
 
-mod assignor;
 mod consumer_protocol;
 mod requests;
 
@@ -14,9 +13,9 @@ use highwater_types::{LeaderEpoch, Offset};
 use kafka_protocol::messages::JoinGroupResponse;
 use regex::Regex;
 
-use self::assignor::{Assignor, PartitionCounts, Subscriptions};
 use self::consumer_protocol::Reconciliation;
-use self::requests::{Membership, subscribed_topics};
+use self::requests::Membership;
+use super::assignment::{Assignor, PartitionCounts, Subscriptions, subscribed_topics};
 use super::groups::group_label;
 use super::{ClientError, Cluster, CommittedOffset, GroupType, PartitionKey, Route, Topics};
 

@@ -1,13 +1,10 @@
-//! The requests of a member of a classic consumer group, and the consumer protocol embedded in them
-//! (Kafka's `ConsumerProtocol`, version 0).
+//! The requests of a member of a classic consumer group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::codec::{self, topic_name};
-use highwater_types::wire::{Malformed, Reader, StructWriter};
 use highwater_types::{Offset, PartitionIndex};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -17,8 +14,7 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 
-use super::assignor::Assignor;
-use crate::assignment::assigned_partitions;
+use crate::assignment::{Assignor, assigned_partitions, encode_assignment, encode_subscription};
 use crate::groups::{CONSUMER_PROTOCOL, group_id, group_label};
 use crate::{Client, ClientError, PartitionKey};
 
@@ -147,53 +143,5 @@ impl Membership {
 
     fn check(&self, error_code: i16) -> Result<(), ClientError> {
         ClientError::check(error_code, None, || group_label(&self.group))
-    }
-}
-
-/// The topics of another member's subscription. Newer versions only append fields.
-pub(super) fn subscribed_topics(bytes: &[u8]) -> Result<BTreeSet<String>, Malformed> {
-    const TOPIC_LEN_MIN: usize = 2;
-    let mut reader = Reader::new(bytes, false);
-    reader.int16()?;
-    (0..reader.elements(TOPIC_LEN_MIN)?).map(|_| reader.text().map(str::to_owned)).collect()
-}
-
-fn encode_subscription(topics: &[String]) -> Bytes {
-    encode(|writer| writer.array_of(topics, |writer, topic| writer.string(topic)))
-}
-
-fn encode_assignment(partitions: &[PartitionKey]) -> Bytes {
-    let topics: Vec<_> = partitions.chunk_by(|a, b| a.0 == b.0).collect();
-    encode(|writer| {
-        writer.array_of(&topics, |writer, of_topic| {
-            writer.string(&of_topic[0].0);
-            writer.array_of(of_topic, |writer, (_, index)| writer.i32(index.get()));
-        });
-    })
-}
-
-/// Writes the version, the topics and empty user data.
-fn encode(topics: impl FnOnce(&mut StructWriter)) -> Bytes {
-    let mut writer = StructWriter::inflexible();
-    writer.i16(0);
-    topics(&mut writer);
-    writer.bytes(&[]);
-    writer.into_bytes().into()
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn damaged_subscription_does_not_panic(at in 0..16_usize, byte: u8, len in 0..=16_usize) {
-            let mut bytes = encode_subscription(&["t".to_owned(), "u".to_owned()]).to_vec();
-            prop_assert_eq!(subscribed_topics(&bytes).unwrap().len(), 2);
-            bytes[at] = byte;
-            prop_assert!(subscribed_topics(&bytes[..len]).map_or(0, |topics| topics.len()) <= 5);
-        }
     }
 }
