@@ -155,13 +155,13 @@ fn write_directories(
         let bytes: i64 = current_logs.iter().map(|partition| partition.bytes).sum();
         let state = if directory.offline { "offline" } else { "online" };
         table.push([
-            state.to_owned(),
-            current_logs.len().to_string(),
-            future_logs.len().to_string(),
-            size(bytes),
-            directory.usable_bytes.map(size).unwrap_or_default(),
-            directory.total_bytes.map(size).unwrap_or_default(),
-            directory.path.clone(),
+            &state,
+            &current_logs.len(),
+            &future_logs.len(),
+            &size(bytes),
+            &directory.usable_bytes.map(size).unwrap_or_default(),
+            &directory.total_bytes.map(size).unwrap_or_default(),
+            &directory.path,
         ]);
     }
     table.write(out)
@@ -209,13 +209,7 @@ fn write_partitions(
             (true, ..0) => "moving in".to_owned(),
             (true, lag) => format!("moving in, {lag} behind"),
         };
-        table.push([
-            partition.topic.clone(),
-            partition.index.to_string(),
-            partition.bytes.to_string(),
-            state,
-            path.to_owned(),
-        ]);
+        table.push([&partition.topic, &partition.index, &partition.bytes, &state, &path]);
     }
     table.write(out)
 }

@@ -61,11 +61,11 @@ fn check_postgres(url: &PostgresUrl, out: &mut dyn Write) -> Result<(), CommandE
         let cause = with_password_variable(&error.to_string());
         CommandError::Failed(format!("{}: {cause}", settings.url))
     })?;
-    let yes_or_no = |is_so| if is_so { "yes" } else { "no" }.to_owned();
+    let yes_or_no = |is_so| if is_so { "yes" } else { "no" };
     let mut table = Table::new(["property", "value"]);
-    table.push(["commits wait for a standby".to_owned(), yes_or_no(status.is_synchronous)]);
-    table.push(["belongs to a cluster".to_owned(), yes_or_no(status.is_claimed())]);
-    table.push(["bytes in the table".to_owned(), status.bytes.to_string()]);
+    table.push([&"commits wait for a standby", &yes_or_no(status.is_synchronous)]);
+    table.push([&"belongs to a cluster", &yes_or_no(status.is_claimed())]);
+    table.push([&"bytes in the table", &status.bytes]);
     table.write(out)?;
     if !status.is_synchronous {
         writeln!(
@@ -88,10 +88,10 @@ fn check_objects(url: &StoreUrl, out: &mut dyn Write) -> Result<(), CommandError
     store.report_outages_early();
     let mut table = Table::new(["step", "result", "ms"]);
     let checked = check::run(&store, &SystemRandom, |step, took| {
-        table.push([step.to_owned(), "ok".to_owned(), format!("{:.1}", took.as_secs_f64() * 1e3)]);
+        table.push([&step, &"ok", &format!("{:.1}", took.as_secs_f64() * 1e3)]);
     });
     if let Err(failure) = &checked {
-        table.push([failure.step.to_owned(), "FAILED".to_owned(), "-".to_owned()]);
+        table.push([&failure.step, &"FAILED", &"-"]);
     }
     table.write(out)?;
     out.flush()?;

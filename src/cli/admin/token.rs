@@ -218,13 +218,13 @@ fn write_table(out: &mut dyn Write, rows: &[Row]) -> io::Result<()> {
         Table::new(["id", "owner", "requester", "renewers", "expires", "lifetime ends", "hmac"]);
     for (token, hmac) in rows {
         table.push([
-            token.id.clone(),
-            token.owner.to_string(),
-            token.requester.to_string(),
-            renewers(token).join(";"),
-            format_timestamp(token.expires_at),
-            format_timestamp(token.lifetime_ends_at),
-            base64(hmac.as_ref()).unwrap_or_default(),
+            &token.id,
+            &token.owner,
+            &token.requester,
+            &renewers(token).join(";"),
+            &format_timestamp(token.expires_at),
+            &format_timestamp(token.lifetime_ends_at),
+            &base64(hmac.as_ref()).unwrap_or_default(),
         ]);
     }
     table.write(out)

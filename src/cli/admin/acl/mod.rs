@@ -162,29 +162,32 @@ async fn delete(arguments: &DeleteArguments) -> Result<Vec<Acl>, CommandError> {
     Ok(cluster.delete_acls(filter).await?)
 }
 
-fn columns(acl: &Acl) -> [String; 7] {
-    [
-        acl.permission.to_string(),
-        acl.principal.to_string(),
-        acl.host.as_str().to_owned(),
-        acl.operation.to_string(),
-        acl.pattern.resource_type.to_string(),
-        acl.pattern.pattern_type.to_string(),
-        acl.pattern.name.to_string(),
-    ]
-}
-
 fn write_table(out: &mut dyn Write, acls: &[Acl]) -> io::Result<()> {
     let mut table =
         Table::new(["permission", "principal", "host", "operation", "type", "pattern", "name"]);
-    acls.iter().for_each(|acl| table.push(columns(acl)));
+    for Acl { permission, principal, host, operation, pattern } in acls {
+        let host = host.as_str();
+        table.push([
+            permission,
+            principal,
+            &host,
+            operation,
+            &pattern.resource_type,
+            &pattern.pattern_type,
+            &pattern.name,
+        ]);
+    }
     table.write(out)
 }
 
 fn acl_json(acl: &Acl) -> Value {
-    let [permission, principal, host, operation, resource_type, pattern_type, name] = columns(acl);
     json!({
-        "permission": permission, "principal": principal, "host": host, "operation": operation,
-        "resourceType": resource_type, "patternType": pattern_type, "resourceName": name,
+        "permission": acl.permission.to_string(),
+        "principal": *acl.principal,
+        "host": acl.host.as_str(),
+        "operation": acl.operation.to_string(),
+        "resourceType": acl.pattern.resource_type.to_string(),
+        "patternType": acl.pattern.pattern_type.to_string(),
+        "resourceName": *acl.pattern.name,
     })
 }

@@ -6,6 +6,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::Table;
 use highwater_kafka_client::{
@@ -94,7 +95,7 @@ fn plan_topics(
     for Move { topic, partition, replicas: new } in rebalance::plan(brokers, &topics) {
         let old = &replicas[topic][partition.get().unsigned_abs() as usize];
         let topic = described[topic].name.clone();
-        table.push([topic.clone(), partition.to_string(), list(old), list(&new)]);
+        table.push([&topic, &partition, &joined(old, ","), &joined(&new, ",")]);
         moves.push(Reassignment { topic, partition, replicas: new });
     }
     moves
@@ -137,8 +138,4 @@ fn partitions(described: &ClusterDescription) -> impl Iterator<Item = &Partition
 
 fn has_live_preferred(described: &ClusterDescription, partition: &PartitionDescription) -> bool {
     described.brokers.iter().any(|broker| partition.replicas.first() == Some(&broker.id))
-}
-
-fn list(ids: &[BrokerId]) -> String {
-    ids.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(",")
 }

@@ -43,7 +43,7 @@ pub(super) async fn run(
     }
     let mut table =
         Table::new(["broker", "state", "address", "rack", "leaders", "preferred", "shards"]);
-    rows.iter().for_each(|row| table.push(row.fields()));
+    rows.iter().for_each(|row| row.add_to(&mut table));
     let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
     let leaderless = partitions.filter(|partition| partition.leader < 0).count() as u64;
     let write_text = |out: &mut dyn Write| {
@@ -118,22 +118,22 @@ impl<'a> Row<'a> {
         }
     }
 
-    fn fields(&self) -> [String; 7] {
+    fn add_to(&self, table: &mut Table<7>) {
         let address = &self.broker.address;
         let state = match (self.broker.is_fenced, self.is_controller) {
             (true, _) => "fenced",
             (false, true) => "controller",
             (false, false) => "live",
         };
-        [
-            address.id.to_string(),
-            state.to_owned(),
-            format!("{}:{}", address.host, address.port),
-            optional(address.rack.as_ref()),
-            self.leaders.to_string(),
-            self.preferred.to_string(),
-            self.shards.to_string(),
-        ]
+        table.push([
+            &address.id,
+            &state,
+            &format!("{}:{}", address.host, address.port),
+            &optional(address.rack.as_ref()),
+            &self.leaders,
+            &self.preferred,
+            &self.shards,
+        ]);
     }
 
     fn json(&self) -> Value {

@@ -55,7 +55,7 @@ pub(super) async fn delete_offsets(
     let mut table = Table::new(["topic", "partition", "offset"]);
     for PartitionOutcome { topic, partition, refused } in &outcomes {
         let status = refused.map_or("deleted", |code| code.text());
-        table.push([topic.clone(), partition.to_string(), status.to_owned()]);
+        table.push([topic, partition, &status]);
     }
     table.write(out)?;
     if outcomes.iter().any(|outcome| outcome.refused.is_some()) {

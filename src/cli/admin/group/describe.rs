@@ -83,9 +83,7 @@ async fn state(
 ) -> Result<(), CommandError> {
     let group = &described.group;
     let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
-    let epochs =
-        group.epochs.map(|(group, assignment)| (group.to_string(), assignment.to_string()));
-    let (group_epoch, assignment_epoch) = epochs.unwrap_or_default();
+    let (group_epoch, assignment_epoch) = group.epochs.unzip();
     let mut table = Table::new([
         "group",
         "type",
@@ -97,14 +95,14 @@ async fn state(
         "coordinator",
     ]);
     table.push([
-        group.group.clone(),
-        described.type_name().to_owned(),
-        group.state.clone(),
-        group.members.len().to_string(),
-        group.assignor.clone(),
-        group_epoch,
-        assignment_epoch,
-        format!("{address} (node {node})"),
+        &group.group,
+        &described.type_name(),
+        &group.state,
+        &group.members.len(),
+        &group.assignor,
+        &optional(group_epoch),
+        &optional(assignment_epoch),
+        &format!("{address} (node {node})"),
     ]);
     Ok(table.write(out)?)
 }
@@ -123,14 +121,14 @@ fn members(described: &Described, out: &mut dyn Write) -> io::Result<()> {
     let mut table = Table::new(heading);
     for member in &group.members {
         table.push([
-            member.id.clone(),
-            member.instance_id.clone().unwrap_or_default(),
-            member.client_id.clone(),
-            member.host.clone(),
-            member.epoch.map(|epoch| epoch.to_string()).unwrap_or_default(),
-            member.assignment.len().to_string(),
-            assignment(&member.assignment),
-            member.target.as_deref().map(assignment).unwrap_or_default(),
+            &member.id,
+            &member.instance_id.clone().unwrap_or_default(),
+            &member.client_id,
+            &member.host,
+            &optional(member.epoch),
+            &member.assignment.len(),
+            &assignment(&member.assignment),
+            &member.target.as_deref().map(assignment).unwrap_or_default(),
         ]);
     }
     table.write(out)
@@ -176,15 +174,15 @@ async fn offsets(
     let mut table = Table::new(heading);
     for PartitionLag { partition, committed, end, lag, time_lag, owner } in lags {
         table.push([
-            partition.0,
-            partition.1.to_string(),
-            optional(committed),
-            optional(end),
-            optional(lag),
-            optional(time_lag.map(format_duration)),
-            optional(owner.map(|member| &member.id)),
-            optional(owner.map(|member| &member.client_id)),
-            optional(owner.map(|member| &member.host)),
+            &partition.0,
+            &partition.1,
+            &optional(committed),
+            &optional(end),
+            &optional(lag),
+            &optional(time_lag.map(format_duration)),
+            &optional(owner.map(|member| &member.id)),
+            &optional(owner.map(|member| &member.client_id)),
+            &optional(owner.map(|member| &member.host)),
         ]);
     }
     Ok(table.write(out)?)

@@ -90,14 +90,8 @@ pub(super) async fn list(
     };
     let mut table = Table::new(["group", "type", "state", "members", "lag"]);
     for row in &rows {
-        let ListedGroup { group, state, group_type, .. } = row.listed.clone();
-        table.push([
-            group,
-            group_type.to_lowercase(),
-            state,
-            optional(row.members),
-            lag(row).to_string(),
-        ]);
+        let ListedGroup { group, state, group_type, .. } = &row.listed;
+        table.push([group, &group_type.to_lowercase(), state, &optional(row.members), &lag(row)]);
     }
     Ok(arguments.output.write_list(out, &rows, json, &table)?)
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::datetime::{ago, parse_duration, parse_timestamp};
-use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::table::{Table, optional, printable};
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use highwater_env::{Disk, FileSystem};
 use highwater_kafka::ErrorCode;
@@ -381,14 +381,9 @@ pub fn show(
     }
     let mut table = Table::new(["topic", "partition", current, "new offset", ""]);
     for PlannedReset { current, offset, warning } in planned {
-        let committed = current.committed.map(|offset| offset.to_string());
-        table.push([
-            current.topic.clone(),
-            current.partition.to_string(),
-            committed.unwrap_or_default(),
-            offset.to_string(),
-            warning.map_or_else(|| " ".to_owned(), |warning| warning.to_string()),
-        ]);
+        let PartitionOffsets { topic, partition, committed, .. } = current;
+        let warning = warning.map_or_else(|| " ".to_owned(), |warning| warning.to_string());
+        table.push([topic, partition, &optional(*committed), offset, &warning]);
     }
     table.write(out)?;
     if !arguments.execute {

@@ -65,14 +65,14 @@ pub(super) fn members(group: &DescribedGroup, out: &mut dyn Write) -> io::Result
         let target = &member.target_assignment;
         let moves_to = (target.active != current.active).then(|| task_ids(&target.active));
         table.push([
-            member.member_id.clone(),
-            member.instance_id.clone().unwrap_or_default(),
-            member.process_id.clone(),
-            member.client_host.clone(),
-            member.member_epoch.to_string(),
-            task_ids(&current.active).join(","),
-            task_ids(&current.standby).join(","),
-            moves_to.unwrap_or_default().join(","),
+            &member.member_id,
+            &member.instance_id.clone().unwrap_or_default(),
+            &member.process_id,
+            &member.client_host,
+            &member.member_epoch,
+            &task_ids(&current.active).join(","),
+            &task_ids(&current.standby).join(","),
+            &moves_to.unwrap_or_default().join(","),
         ]);
     }
     table.write(out)

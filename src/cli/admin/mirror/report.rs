@@ -37,17 +37,18 @@ pub(super) fn write_state(response: &MirrorResponse, out: &mut dyn Write) -> io:
     let mut table = Table::new(heading);
     for row in &response.partitions {
         // An error of the whole mirror stands once, below the table.
-        let is_general = |error: &&String| response.errors.contains(error);
-        let error =
-            row.error.as_ref().map(|error| if is_general(&error) { "see below" } else { error });
+        let error = row
+            .error
+            .as_ref()
+            .map(|error| if response.errors.contains(error) { "see below" } else { error });
         table.push([
-            row.topic.clone(),
-            row.partition.to_string(),
-            row.state.clone(),
-            optional(known(row.source_offset)),
-            optional(known(row.destination_offset)),
-            optional(lag(row)),
-            optional(error),
+            &row.topic,
+            &row.partition,
+            &row.state,
+            &optional(known(row.source_offset)),
+            &optional(known(row.destination_offset)),
+            &optional(lag(row)),
+            &optional(error),
         ]);
     }
     table.write(out)?;
@@ -62,10 +63,10 @@ pub(super) fn write_last_lag(response: &MirrorResponse, out: &mut dyn Write) -> 
     let mut table = Table::new(["topic", "partition", "destination offset", "last known lag"]);
     for row in &response.partitions {
         table.push([
-            row.topic.clone(),
-            row.partition.to_string(),
-            optional(known(row.destination_offset)),
-            lag(row).map_or("unknown".to_owned(), |lag| lag.to_string()),
+            &row.topic,
+            &row.partition,
+            &optional(known(row.destination_offset)),
+            &lag(row).map_or("unknown".to_owned(), |lag| lag.to_string()),
         ]);
     }
     table.write(out)

@@ -62,12 +62,12 @@ impl Description {
         let mut table = Table::new(["topic", "partition", "start", "end", "lag", "members"]);
         for ShareOffset { partition, start_offset, lag } in &self.offsets {
             table.push([
-                partition.0.clone(),
-                partition.1.to_string(),
-                optional(*start_offset),
-                optional(self.end_of(partition)),
-                optional(*lag),
-                self.members_of(partition).count().to_string(),
+                &partition.0,
+                &partition.1,
+                &optional(*start_offset),
+                &optional(self.end_of(partition)),
+                &optional(*lag),
+                &self.members_of(partition).count(),
             ]);
         }
         table.write(out)
@@ -79,8 +79,8 @@ impl Description {
         }
         let mut table = Table::new(["member", "client", "host", "epoch", "assignment"]);
         for member in &self.group.members {
-            let ShareGroupMember { id, client_id, host, epoch, .. } = member.clone();
-            table.push([id, client_id, host, epoch.to_string(), assignment(&member.assignment)]);
+            let ShareGroupMember { id, client_id, host, epoch, .. } = member;
+            table.push([id, client_id, host, epoch, &assignment(&member.assignment)]);
         }
         table.write(out)
     }

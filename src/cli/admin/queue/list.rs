@@ -48,15 +48,7 @@ pub(super) async fn list(
     }
     let mut table = Table::new(["group", "state", "members", "lag", "topics"]);
     for Row { group, topics, lag } in &rows {
-        let name = group.group.clone();
-        let state = group.state.clone();
-        table.push([
-            name,
-            state,
-            group.members.len().to_string(),
-            lag.to_string(),
-            topics.join(","),
-        ]);
+        table.push([&group.group, &group.state, &group.members.len(), lag, &topics.join(",")]);
     }
     Ok(arguments.output.write_list(out, &rows, row_json, &table)?)
 }

@@ -44,15 +44,12 @@ pub(super) async fn explain(
     let explained = QuotaKey::ALL.map(|key| (key.name(), arguments.explain(&table, key)));
     let mut table = Table::new(["key", "value", "set for", "shared by"]);
     for (key, found) in &explained {
-        let [value, entity, shared_by] = match found {
-            Some(limit) => [
-                format_value(key, limit.value),
-                limit.entity.to_string(),
-                limit.shared_by.to_owned(),
-            ],
-            None => ["unlimited".to_owned(), String::new(), String::new()],
-        };
-        table.push([(*key).to_owned(), value, entity, shared_by]);
+        match found {
+            Some(Explanation { value, entity, shared_by }) => {
+                table.push([key, &format_value(key, *value), entity, shared_by])
+            }
+            None => table.push([key, &"unlimited", &"", &""]),
+        }
     }
     Ok(arguments.common.output.write_list(out, &explained, explanation_json, &table)?)
 }

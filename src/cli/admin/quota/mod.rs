@@ -153,12 +153,9 @@ fn write_table(out: &mut dyn Write, quotas: &[Quota]) -> io::Result<()> {
     let mut table = Table::new(["user", "client id", "ip", "key", "value"]);
     for Quota { entity, key, value } in quotas {
         let [user, client_id, ip] = EntityType::ALL.map(|entity_type| {
-            entity
-                .get(entity_type)
-                .map_or("", |name| name.as_str().unwrap_or("<default>"))
-                .to_owned()
+            entity.get(entity_type).map_or("", |name| name.as_str().unwrap_or("<default>"))
         });
-        table.push([user, client_id, ip, key.clone(), format_value(key, *value)]);
+        table.push([&user, &client_id, &ip, key, &format_value(key, *value)]);
     }
     table.write(out)
 }

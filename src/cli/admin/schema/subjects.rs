@@ -70,13 +70,8 @@ pub(super) async fn list(
     let text = |out: &mut dyn Write| {
         let mut table = Table::new(["subject", "version", "id", "type"]);
         for version in found() {
-            let subject = version["subject"].as_str().unwrap_or_default().to_owned();
-            table.push([
-                subject,
-                version["version"].to_string(),
-                version["id"].to_string(),
-                type_of(version).into(),
-            ]);
+            let subject = version["subject"].as_str().unwrap_or_default();
+            table.push([&subject, &version["version"], &version["id"], &type_of(version)]);
         }
         table.write(out)
     };

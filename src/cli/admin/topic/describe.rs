@@ -93,7 +93,7 @@ async fn list_sizes(
     let mut table = Table::new(["topic", "partitions", "size"]);
     let mut objects = Vec::new();
     for (topic, bytes) in rows {
-        table.push([topic.name.clone(), topic.partitions.len().to_string(), format_size(bytes)]);
+        table.push([&topic.name, &topic.partitions.len(), &format_size(bytes)]);
         let mut object = summary(topic);
         object["bytes"] = json!(bytes);
         objects.push(object);

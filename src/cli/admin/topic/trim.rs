@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::table::{Table, optional, printable};
 use highwater_cli_records::consume::consumer::{
     OffsetRange, StartPosition, offset_ranges, select_partitions,
 };
@@ -70,12 +70,8 @@ pub(super) async fn trim(
     }
     let mut table = Table::new(["partition", "first offset", "new first offset", "end offset"]);
     for range in &ranges {
-        table.push([
-            range.partition.to_string(),
-            range.log_start_offset.to_string(),
-            starts.get(&range.partition).map(ToString::to_string).unwrap_or_default(),
-            range.high_watermark.to_string(),
-        ]);
+        let OffsetRange { partition, log_start_offset, high_watermark, .. } = range;
+        table.push([partition, log_start_offset, &optional(starts.get(partition)), high_watermark]);
     }
     table.write(out)?;
     if !arguments.execute {

@@ -86,13 +86,13 @@ pub(super) async fn find(
     let mut table = Table::new(heading);
     for OpenTransaction { topic, partition, start_offset: start, active } in &open {
         table.push([
-            topic.clone(),
-            partition.to_string(),
-            active.producer.id.to_string(),
-            active.producer.epoch.to_string(),
-            active.coordinator_epoch.to_string(),
-            start.to_string(),
-            format!("{} ago", format_duration(elapsed(active.last_timestamp, now))),
+            topic,
+            partition,
+            &active.producer.id,
+            &active.producer.epoch,
+            &active.coordinator_epoch,
+            start,
+            &format!("{} ago", format_duration(elapsed(active.last_timestamp, now))),
         ]);
     }
     Ok(arguments.output.write_list(out, &open, json, &table)?)

@@ -83,7 +83,7 @@ pub(super) async fn list(
     let listed = cluster.list_transactions(&filter).await?;
     let mut table = Table::new(["transactional id", "producer id", "state"]);
     for one in &listed {
-        table.push([one.id.clone(), one.producer.to_string(), one.state.clone()]);
+        table.push([&one.id, &one.producer, &one.state]);
     }
     Ok(arguments.output.write_list(out, &listed, json, &table)?)
 }

@@ -7,7 +7,7 @@ use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_duration;
-use highwater_cli_base::output::table::Table;
+use highwater_cli_base::output::table::{Table, optional};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::ActiveProducer;
 use highwater_types::{Offset, Timestamp};
@@ -46,12 +46,12 @@ pub(super) async fn list(
     let mut table = Table::new(heading);
     for active in &producers {
         table.push([
-            active.producer.id.to_string(),
-            active.producer.epoch.to_string(),
-            active.coordinator_epoch.to_string(),
-            active.last_sequence.to_string(),
-            age(active.last_timestamp).map(|age| format!("{age} ago")).unwrap_or_default(),
-            active.transaction_start.map(|start| start.to_string()).unwrap_or_default(),
+            &active.producer.id,
+            &active.producer.epoch,
+            &active.coordinator_epoch,
+            &active.last_sequence,
+            &age(active.last_timestamp).map(|age| format!("{age} ago")).unwrap_or_default(),
+            &optional(active.transaction_start),
         ]);
     }
     Ok(arguments.output.write_list(out, &producers, json, &table)?)

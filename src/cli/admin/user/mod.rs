@@ -104,7 +104,7 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
     let mut table = Table::new(["user", "mechanism", "iterations"]);
     let mut documents = Vec::new();
     for (name, mechanism, iterations) in rows {
-        table.push([name.clone(), mechanism.to_owned(), iterations.to_string()]);
+        table.push([name, &mechanism, &iterations]);
         documents.push(json!({ "user": name, "mechanism": mechanism, "iterations": iterations }));
     }
     Ok(arguments.output.write(out, || documents.into(), |out| table.write(out))?)

@@ -3,6 +3,7 @@
 //! Field names are in camel case and stay as released. Counts, offsets, sizes in bytes and times in
 //! milliseconds are numbers, and what is unknown is `null`.
 
+use std::fmt::Display;
 use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
@@ -61,4 +62,14 @@ pub fn write_json(out: &mut dyn Write, document: &Value) -> io::Result<()> {
 pub fn partitions_json(partitions: &[PartitionKey]) -> Value {
     let json = |(topic, index): &PartitionKey| json!({ "topic": topic, "partition": index.get() });
     partitions.iter().map(json).collect()
+}
+
+/// Formats the partitions of each topic in the syntax of `--topic`, such as `orders:0,2`.
+pub fn format_partitions(partitions: &[PartitionKey]) -> Vec<String> {
+    let topics = partitions.chunk_by(|a, b| a.0 == b.0);
+    topics.map(|run| format!("{}:{}", run[0].0, joined(run.iter().map(|key| key.1), ","))).collect()
+}
+
+pub fn joined(items: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
 }

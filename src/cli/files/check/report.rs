@@ -284,11 +284,11 @@ impl Report {
         let mut table = Table::new(["group", "type", "state", "members", "offsets"]);
         for group in &self.groups {
             table.push([
-                group.name.clone(),
-                group.group_type.to_owned(),
-                group.state.to_owned(),
-                group.members.to_string(),
-                group.offsets.to_string(),
+                &group.name,
+                &group.group_type,
+                &group.state,
+                &group.members,
+                &group.offsets,
             ]);
         }
         writeln!(out)?;

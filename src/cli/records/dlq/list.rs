@@ -59,15 +59,15 @@ pub(super) async fn list(
     ]);
     for DeadLetter { letter, state, .. } in &listed {
         table.push([
-            format_timestamp(letter.record.timestamp),
-            letter.source.topic.clone(),
-            letter.source.partition.to_string(),
-            letter.source.offset.to_string(),
-            optional(letter.delivery_count),
-            describe_cause(letter),
-            state.name().to_owned(),
-            preview(letter.record.key.as_deref()),
-            preview(letter.record.value.as_deref()),
+            &format_timestamp(letter.record.timestamp),
+            &letter.source.topic,
+            &letter.source.partition,
+            &letter.source.offset,
+            &optional(letter.delivery_count),
+            &describe_cause(letter),
+            &state.name(),
+            &preview(letter.record.key.as_deref()),
+            &preview(letter.record.value.as_deref()),
         ]);
     }
     Ok(arguments.output.write_list(out, &listed, |listed| to_json(&of.topic, listed), &table)?)

@@ -37,12 +37,12 @@ pub(super) async fn list(
     let mut table = Table::new(["due", "partition", "offset", "id", "target", "state"]);
     for record in &records {
         table.push([
-            format_timestamp(record.due),
-            record.partition.to_string(),
-            record.offset.to_string(),
-            optional(record.id.as_deref().map(String::from_utf8_lossy)),
-            optional(record.target.as_ref()),
-            record.state.to_string(),
+            &format_timestamp(record.due),
+            &record.partition,
+            &record.offset,
+            &optional(record.id.as_deref().map(String::from_utf8_lossy)),
+            &optional(record.target.as_ref()),
+            &record.state,
         ]);
     }
     Ok(arguments.output.write_list(out, &records, to_json, &table)?)

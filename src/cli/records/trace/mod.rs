@@ -121,16 +121,14 @@ impl Trace {
         }
         let mut table = Table::new(["group", "type", "state", "deliveries", "dead letter"]);
         for InGroup { group, kind, state, delivery_count, dead_letter, reason } in &self.groups {
-            let [kind, mut state] = [kind, state].map(|text| (*text).to_owned());
-            if let Some(reason) = reason {
-                state = format!("{state}: {reason}");
-            }
+            let state =
+                reason.as_ref().map_or((*state).to_owned(), |reason| format!("{state}: {reason}"));
             table.push([
-                group.clone(),
+                group,
                 kind,
-                state,
-                optional(*delivery_count),
-                optional(dead_letter.as_ref()),
+                &state,
+                &optional(*delivery_count),
+                &optional(dead_letter.as_ref()),
             ]);
         }
         table.write(out)
