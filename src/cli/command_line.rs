@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::sync::Arc;
 
-use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_app::cluster::Network;
 use highwater_cli_admin::acl::{self, AclCommand};
 use highwater_cli_admin::cluster::{self, ClusterCommand};
@@ -98,7 +98,7 @@ struct Root {
 
 // In the order of the groups in `help`.
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+enum Action {
     Dev(DevArguments),
     /// Produce each line of standard input as a record
     Produce(produce::ProduceArguments),
@@ -193,7 +193,8 @@ impl CommandLine {
             let texts = words.iter().skip(1).map(|word| word.to_str().unwrap_or_default());
             tips::improve(error, &Vec::from_iter(texts))
         })?;
-        Self::from_matches(&matches)
+        let Root { action, broker } = Root::from_arg_matches(&matches)?;
+        Ok(Self { command: action.map(|action| AnyCommand(Box::new(action))), broker })
     }
 
     /// Returns `None` unless `words` are valid and run a broker. Defining all subcommands would be
@@ -204,18 +205,9 @@ impl CommandLine {
         let matches = parser.try_get_matches_from(words).ok()?;
         BrokerArguments::from_arg_matches(&matches).ok()
     }
-
-    fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let Root { action, broker } = Root::from_arg_matches(matches)?;
-        Ok(Self { command: action.map(AnyCommand::new), broker })
-    }
 }
 
 impl AnyCommand {
-    pub(super) fn new(action: Action) -> Self {
-        Self(Box::new(action))
-    }
-
     /// The options of `dev`, which runs a broker and chooses the exit code itself.
     pub(super) fn as_dev(&self) -> Option<&DevArguments> {
         let Action::Dev(arguments) = &*self.0 else { return None };

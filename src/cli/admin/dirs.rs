@@ -220,7 +220,7 @@ async fn start_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(
     let mut partitions = arguments.partition.clone();
     if partitions.is_empty() {
         let described = cluster.describe(Topics::Named(&[topic])).await?;
-        let all = described.topics.iter().flat_map(|topic| &topic.partitions);
+        let all = described.partitions();
         let hosted = all.filter(|one| node.is_none_or(|node| one.replicas.contains(&node)));
         partitions.extend(hosted.map(|partition| partition.index));
     }

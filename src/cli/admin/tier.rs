@@ -12,11 +12,12 @@ use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::{Progress, note};
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, failed};
-use highwater_cli_files::stopped_node::{NodeArguments, without_deletions};
-use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, StoreUrl};
+use highwater_cli_files::stopped_node::{NodeArguments, allow_unenforced_acls, without_deletions};
+use highwater_config::{BrokerSettings, StoreUrl};
 use highwater_env::Env;
 use highwater_storage::remote::bound_url;
 use highwater_types::TopicName;
+use tokio::runtime::Runtime;
 
 #[derive(Debug, Subcommand)]
 pub enum TierCommand {
@@ -71,8 +72,7 @@ fn claim(node: &NodeArguments, out: &mut dyn Write) -> Result<(), CommandError> 
 
 fn read_node(env: &Env, node: &NodeArguments) -> Result<(BrokerSettings, Preflight), CommandError> {
     let mut node = node.clone();
-    // No client is served, so a configured authorizer is not a reason to fail.
-    node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
+    node.set.push(allow_unenforced_acls());
     let settings = without_deletions(node.load(env.files.as_ref())?.settings);
     let preflight = node.preflight(env, settings.clone()).map_err(failed)?;
     Ok((settings, preflight))
@@ -96,8 +96,7 @@ fn recall_topics(arguments: &RecallArguments, out: &mut dyn Write) -> Result<(),
     let url = store_url(&env, &settings)?;
     let store =
         url.map(|url| CheckedStore::at(&env, url, &preflight)).transpose().map_err(failed)?;
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(failed)?;
+    let runtime = Runtime::new().map_err(failed)?;
     let broker =
         runtime.block_on(app::open_for_inspection(env, preflight, store)).map_err(failed)?;
     let _context = runtime.enter();

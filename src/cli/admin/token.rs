@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::datetime::{format_timestamp, parse_duration};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::{Table, printable};
@@ -39,14 +39,6 @@ Example:
 }
 
 #[derive(Debug, Args)]
-struct CommonArguments {
-    #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
-}
-
-#[derive(Debug, Args)]
 pub struct CreateArguments {
     /// The principal that the token stands in for, if it is not you; needs CreateTokens on it
     #[arg(long, value_name = "TYPE:NAME", value_parser = parse_principal)]
@@ -59,7 +51,7 @@ pub struct CreateArguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     max_lifetime: Option<Duration>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -71,7 +63,7 @@ pub struct ListArguments {
     #[arg(long)]
     show_hmac: bool,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -82,7 +74,7 @@ pub struct RenewArguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     period: Option<Duration>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +85,7 @@ pub struct ExpireArguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     after: Option<Duration>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 pub fn run(command: &TokenCommand, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -108,56 +100,49 @@ pub fn run(command: &TokenCommand, out: &mut dyn Write) -> Result<(), CommandErr
 }
 
 async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let CreateArguments { owner, renewer, max_lifetime, common } = arguments;
-    let mut cluster = common.address.cluster().await?;
-    let created = cluster.create_token(owner.as_ref(), renewer, millis(*max_lifetime));
-    let (token, hmac) = created.await.map_err(with_advice)?;
+    let CreateArguments { owner, renewer, max_lifetime, request } = arguments;
+    let mut cluster = request.address.cluster().await?;
+    let created = cluster.create_token(owner.as_ref(), renewer, millis(*max_lifetime)).await;
+    let (token, hmac) = created.map_err(with_advice)?;
     let row = (token, Some(hmac));
     let text = |out: &mut dyn Write| write_table(out, std::slice::from_ref(&row));
-    Ok(common.output.write(out, || token_json(&row), text)?)
+    Ok(request.output.write(out, || token_json(&row), text)?)
 }
 
 async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let ListArguments { principal, show_hmac, common } = arguments;
-    let tokens = describe(&mut common.address.cluster().await?, principal).await?;
+    let ListArguments { principal, show_hmac, request } = arguments;
+    let mut cluster = request.address.cluster().await?;
+    let tokens = cluster.describe_tokens(principal).await.map_err(with_advice)?;
     let mut rows: Vec<Row> =
         tokens.into_iter().map(|(token, hmac)| (token, show_hmac.then_some(hmac))).collect();
     rows.sort_by_key(|(token, _)| token.issued_at);
     let json = || rows.iter().map(token_json).collect();
-    Ok(common.output.write(out, json, |out| write_table(out, &rows))?)
+    Ok(request.output.write(out, json, |out| write_table(out, &rows))?)
 }
 
 async fn renew(arguments: &RenewArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let RenewArguments { id, period, common } = arguments;
-    let mut cluster = common.address.cluster().await?;
+    let RenewArguments { id, period, request } = arguments;
+    let mut cluster = request.address.cluster().await?;
     let hmac = hmac_of(&mut cluster, id).await?;
-    let renewed = cluster.renew_token(&hmac, millis(*period));
-    Ok(write_expiry(out, common.output, id, renewed.await.map_err(with_advice)?)?)
+    let expiry = cluster.renew_token(&hmac, millis(*period)).await.map_err(with_advice)?;
+    Ok(write_expiry(out, request.output, id, expiry)?)
 }
 
 async fn expire(arguments: &ExpireArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let ExpireArguments { id, after, common } = arguments;
-    let mut cluster = common.address.cluster().await?;
+    let ExpireArguments { id, after, request } = arguments;
+    let mut cluster = request.address.cluster().await?;
     let hmac = hmac_of(&mut cluster, id).await?;
-    let expired = cluster.expire_token(&hmac, millis(*after));
-    let expiry = expired.await.map_err(with_advice)?;
-    if after.is_none() && !common.output.is_json() {
+    let expiry = cluster.expire_token(&hmac, millis(*after)).await.map_err(with_advice)?;
+    if after.is_none() && !request.output.is_json() {
         return Ok(writeln!(out, "removed token {}", printable(id))?);
     }
-    Ok(write_expiry(out, common.output, id, expiry)?)
-}
-
-async fn describe(
-    cluster: &mut Cluster,
-    principals: &[Principal],
-) -> Result<Vec<(DelegationToken, Secret)>, CommandError> {
-    let described = cluster.describe_tokens(principals);
-    described.await.map_err(with_advice)
+    Ok(write_expiry(out, request.output, id, expiry)?)
 }
 
 /// Whoever may renew or expire a token may also describe it.
 async fn hmac_of(cluster: &mut Cluster, id: &str) -> Result<Secret, CommandError> {
-    let found = describe(cluster, &[]).await?.into_iter().find(|(token, _)| token.id == id);
+    let tokens = cluster.describe_tokens(&[]).await.map_err(with_advice)?;
+    let found = tokens.into_iter().find(|(token, _)| token.id == id);
     // The argument is not repeated, because it may be an HMAC that was given by mistake.
     let unknown = "no delegation token has this id; list yours with `highwater token list`";
     found.map(|(_, hmac)| hmac).ok_or_else(|| CommandError::Failed(unknown.to_owned()))

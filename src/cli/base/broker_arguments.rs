@@ -11,6 +11,8 @@ use highwater_config::{
 };
 use highwater_env::{self as env, FileSystem};
 
+use super::read_input;
+
 /// Where Kafka, and releases up to 0.1 with a properties file, store their data by default.
 const FORMER_DATA_DIR: &str = "/tmp/kafka-logs";
 
@@ -43,14 +45,8 @@ pub struct BrokerArguments {
 /// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SourcesError {
-    /// The properties file cannot be read.
     #[error("cannot read the configuration file {}: {reason}", .path.display())]
-    File {
-        /// The path of the file.
-        path: PathBuf,
-        /// The cause of the failure.
-        reason: String,
-    },
+    File { path: PathBuf, reason: String },
     /// The node would start empty, although it may have data.
     #[error(
         "log.dirs is not set, and {} is not empty. That was the default with a properties file, \
@@ -58,7 +54,6 @@ pub enum SourcesError {
         .0.display()
     )]
     FormerDataDir(PathBuf),
-    /// A setting is invalid.
     #[error(transparent)]
     Settings(#[from] LoadError),
 }
@@ -136,11 +131,8 @@ pub fn parse_key_value(text: &str) -> Result<(String, String), String> {
 }
 
 fn read(files: &dyn FileSystem, path: &Path) -> Result<PropertiesFile, SourcesError> {
-    let unreadable =
-        |e: io::Error| SourcesError::File { path: path.to_owned(), reason: e.to_string() };
-    let missing =
-        || SourcesError::File { path: path.to_owned(), reason: "no such file".to_owned() };
-    let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(unreadable)?.ok_or_else(missing)?;
+    let bytes = read_input(files, path, FILE_BYTES_MAX)
+        .map_err(|error| SourcesError::File { path: path.to_owned(), reason: error.to_string() })?;
     Ok(PropertiesFile { path: path.to_owned(), bytes })
 }
 

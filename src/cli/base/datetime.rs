@@ -75,6 +75,12 @@ pub fn ago(age: Duration) -> Timestamp {
     Timestamp::new(SystemClock::default().wall().get().saturating_sub(millis).max(0))
 }
 
+/// The time from `then` to `now`; zero if `then` is in the future.
+pub fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
+    let millis = now.get().saturating_sub(then.get());
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
+}
+
 /// Formats a timestamp in UTC with milliseconds. A value outside the years 1970 to 9999 is printed
 /// as a plain number.
 pub fn format_timestamp(timestamp: Timestamp) -> String {

@@ -11,9 +11,12 @@ pub mod process;
 
 use std::fmt::Display;
 use std::io;
+use std::path::Path;
 use std::str::FromStr;
 
 use highwater_broker::redrive::Refusal;
+use highwater_env::FileSystem;
+use regex::Regex;
 
 /// Why a command failed. The message is written to standard error.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +38,7 @@ impl CommandError {
             Self::Usage(_) => 2,
             Self::Failed(_) => 1,
             // `highwater config list | head` is not a failure.
-            Self::Output(e) if e.kind() == io::ErrorKind::BrokenPipe => 0,
+            Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
             Self::Output(_) => 1,
         }
     }
@@ -54,6 +57,19 @@ pub fn failed(cause: impl Display) -> CommandError {
 /// Parses a number that has only digits: no sign, and no white space.
 pub fn parse_digits<T: FromStr>(text: &str) -> Option<T> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
+}
+
+/// Compiles an expression that must match a whole name, like Java's `Matcher.matches`.
+pub fn whole_name_pattern(text: &str) -> Result<Regex, regex::Error> {
+    // Checked alone, because `a)|(b` would escape from the anchors.
+    Regex::new(text)?;
+    Regex::new(&format!("^(?:{text})$"))
+}
+
+/// Reads a file that the user has named, and which may be a pipe.
+pub fn read_input(files: &dyn FileSystem, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let bytes = files.read_stream(path, bytes_max)?;
+    bytes.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no such file"))
 }
 
 impl From<Refusal> for CommandError {

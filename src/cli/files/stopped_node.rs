@@ -9,7 +9,7 @@ use highwater_app::{Preflight, StartError};
 use highwater_broker::StoredLog;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
 use highwater_cli_base::{CommandError, usage};
-use highwater_config::{BrokerSettings, Loaded};
+use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, Loaded};
 use highwater_env::{Env, FileSystem, Overlay};
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::METADATA_DIRECTORY;
@@ -84,6 +84,11 @@ pub fn without_deletions(mut settings: BrokerSettings) -> BrokerSettings {
     settings.log_retention_check_interval_ms = i64::MAX;
     settings.cleaner.enable = false;
     settings
+}
+
+/// A command serves no client, so ACLs without an authorizer are not a reason to fail.
+pub fn allow_unenforced_acls() -> (String, String) {
+    (ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())
 }
 
 /// Scans a whole log, and completes an interrupted swap on `files`. Returns `None` if there is no

@@ -9,7 +9,7 @@ use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_C
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags};
 use highwater_cli_base::output::table::printable;
-use highwater_kafka_client::{Client, Topics};
+use highwater_kafka_client::{BrokerAddress, Client, Topics};
 
 use super::admin_config;
 
@@ -25,14 +25,10 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         let brokers = cluster.describe(Topics::None).await?.brokers;
         for (id, versions) in cluster.on_every_broker(Client::api_versions).await? {
             let Some(broker) = brokers.iter().find(|broker| broker.id == id) else { continue };
-            let host = &broker.host;
-            let port = broker.port;
-            let rack = broker.rack.as_deref();
+            let BrokerAddress { host, port, rack, .. } = broker;
+            let rack = rack.as_deref().unwrap_or("null");
             // Metadata responses omit fenced brokers.
-            let node = format!(
-                "{host}:{port} (id: {id} rack: {} isFenced: false)",
-                rack.unwrap_or("null")
-            );
+            let node = format!("{host}:{port} (id: {id} rack: {rack} isFenced: false)");
             writeln!(out, "{} -> (\n\t{}\n)", printable(&node), lines(&versions).join(",\n\t"))?;
         }
         Ok(())
@@ -40,10 +36,10 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
 }
 
 fn lines(versions: &BTreeMap<i16, (i16, i16)>) -> Vec<String> {
-    let unknown = versions
-        .iter()
-        .map(|(key, both)| (*key, format!("UNKNOWN({key}): {}", format_range(*both))));
-    let mut lines: BTreeMap<i16, String> = unknown.collect();
+    let mut lines = BTreeMap::new();
+    for (key, both) in versions {
+        lines.insert(*key, format!("UNKNOWN({key}): {}", format_range(*both)));
+    }
     for &(key, name, newest) in APIS {
         let support = match versions.get(&key).copied() {
             None => "UNSUPPORTED".to_owned(),

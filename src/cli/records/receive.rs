@@ -177,6 +177,5 @@ impl Receiver<'_> {
 fn is_recoverable(error: &ClientError) -> bool {
     use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};
     error.is_transient()
-        || error.is_disconnect()
         || matches!(error.code(), Some(ShareSessionNotFound | InvalidShareSessionEpoch))
 }

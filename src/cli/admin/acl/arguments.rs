@@ -1,6 +1,7 @@
 //! The options that name a resource, an operation or a set of ACLs.
 
 use clap::{ArgGroup, Args};
+use highwater_cli_base::output::format::joined;
 use highwater_security::acl::{
     ANY, AclFields, Operation, PatternType, Permission, Resource, ResourceType,
 };
@@ -100,8 +101,5 @@ pub(super) fn parse_operation(text: &str) -> Result<Operation, String> {
     let plain = text.replace(['-', '_'], "");
     let known =
         Operation::ALL.iter().find(|operation| operation.to_string().eq_ignore_ascii_case(&plain));
-    known.copied().ok_or_else(|| {
-        let names: Vec<String> = Operation::ALL.iter().map(ToString::to_string).collect();
-        format!("expected one of {}", names.join(", "))
-    })
+    known.copied().ok_or_else(|| format!("expected one of {}", joined(Operation::ALL, ", ")))
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use clap::Args;
 use highwater_broker::session::{as_in_acls, needs_dead_letter_sources};
 use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::printable;
 use highwater_config::share::dead_letter_sources;
 use highwater_kafka_client::{Cluster, ConfigResource, Route};
@@ -15,7 +16,7 @@ use highwater_types::error_code::ErrorCode;
 use serde_json::json;
 
 use super::arguments::{RESOURCE, ResourceArguments, parse_operation};
-use super::{CommonArguments, acl_json, write_table};
+use super::{acl_json, write_table};
 
 #[derive(Debug, Args)]
 pub struct ExplainArguments {
@@ -31,7 +32,7 @@ pub struct ExplainArguments {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     host: IpAddr,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 struct Verdict {
@@ -45,10 +46,10 @@ pub(super) async fn explain(
     arguments: &ExplainArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let ExplainArguments { principal, operation, host, common, .. } = arguments;
+    let ExplainArguments { principal, operation, host, request, .. } = arguments;
     let resource = arguments.resource.resource().expect("the parser requires a resource");
     let (operation, resource) = as_in_acls(*operation, resource);
-    let mut cluster = common.address.cluster().await?;
+    let mut cluster = request.address.cluster().await?;
     let policy = policy(&mut cluster).await?;
     let who = policy.identify(principal.clone(), *host);
     let mut verdict = decide(&mut cluster, &policy, &who, operation, resource).await?;
@@ -69,7 +70,7 @@ pub(super) async fn explain(
         let acls: Vec<_> = acls.iter().map(acl_json).collect();
         json!({ "allowed": is_allowed, "rule": rule, "acls": acls })
     };
-    Ok(common.output.write(out, json, |out| {
+    Ok(request.output.write(out, json, |out| {
         let verdict = if is_allowed { "allowed" } else { "denied" };
         writeln!(out, "{verdict}: {}", printable(&rule))?;
         if acls.is_empty() {
@@ -97,12 +98,13 @@ async fn decide(
 
 /// The topics whose dead letters the broker has copied into `topic`, which need not exist.
 async fn sources_of(cluster: &mut Cluster, topic: &str) -> Result<Vec<String>, CommandError> {
-    let configs = match cluster.describe_configs(ConfigResource::Topic(topic)).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Vec::new(),
+    let configs = match cluster.config_values(ConfigResource::Topic(topic)).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            return Ok(Vec::new());
+        }
         configs => configs?,
     };
-    let configs = configs.into_iter().filter_map(|config| Some((config.name, config.value?)));
-    Ok(dead_letter_sources(&configs.collect()).map(str::to_owned).collect())
+    Ok(dead_letter_sources(&configs).map(str::to_owned).collect())
 }
 
 /// The authorizer's settings on one broker. Fails if it hides them, as Kafka does.

@@ -6,8 +6,7 @@ mod explain;
 use std::io::{self, Write};
 
 use clap::{ArgGroup, Args, Subcommand};
-use highwater_cli_base::connect::{self, ConnectionArguments};
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::output::table::Table;
 use highwater_cli_base::{CommandError, usage};
 use highwater_kafka_client::Route;
@@ -52,19 +51,11 @@ Example:
 }
 
 #[derive(Debug, Args)]
-struct CommonArguments {
-    #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
-}
-
-#[derive(Debug, Args)]
 pub struct ListArguments {
     #[command(flatten)]
     filter: FilterArguments,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -88,7 +79,7 @@ pub struct CreateArguments {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -101,29 +92,30 @@ pub struct DeleteArguments {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 pub fn run(command: &AclCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
-        let (acls, common) = match command {
-            AclCommand::List(arguments) => {
-                (list(arguments.filter.filter(MATCH), &arguments.common).await?, &arguments.common)
-            }
-            AclCommand::Create(arguments) => (create(arguments).await?, &arguments.common),
-            AclCommand::Delete(arguments) => (delete(arguments).await?, &arguments.common),
+        let (acls, request) = match command {
+            AclCommand::List(arguments) => (
+                list(arguments.filter.filter(MATCH), &arguments.request).await?,
+                &arguments.request,
+            ),
+            AclCommand::Create(arguments) => (create(arguments).await?, &arguments.request),
+            AclCommand::Delete(arguments) => (delete(arguments).await?, &arguments.request),
             AclCommand::Explain(arguments) => return explain::explain(arguments, out).await,
         };
         let json = || acls.iter().map(acl_json).collect();
-        Ok(common.output.write(out, json, |out| write_table(out, &acls))?)
+        Ok(request.output.write(out, json, |out| write_table(out, &acls))?)
     })
 }
 
 async fn list(
     filter: AclFields<Option<&str>>,
-    common: &CommonArguments,
+    request: &RequestArguments,
 ) -> Result<Vec<Acl>, CommandError> {
-    let mut cluster = common.address.cluster().await?;
+    let mut cluster = request.address.cluster().await?;
     Ok(cluster.on(Route::Any, async |client| client.describe_acls(filter).await).await?)
 }
 
@@ -148,7 +140,7 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
         }
     }
     acls.iter().try_for_each(check_acl).map_err(usage)?;
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     cluster.create_acls(&acls).await?;
     Ok(acls)
 }
@@ -156,9 +148,9 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
 async fn delete(arguments: &DeleteArguments) -> Result<Vec<Acl>, CommandError> {
     let filter = arguments.filter.filter(PatternType::Literal.code());
     if arguments.dry_run {
-        return list(filter, &arguments.common).await;
+        return list(filter, &arguments.request).await;
     }
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     Ok(cluster.delete_acls(filter).await?)
 }
 

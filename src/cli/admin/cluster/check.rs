@@ -71,14 +71,9 @@ impl Survey {
             };
             let image = services.read_image(&state.value, settings.memory_bytes);
             let survey = image.and_then(|image| {
-                let wals = source_wals::read_all(
-                    &services.store,
-                    &image,
-                    &view,
-                    &Cuts::new(),
-                    settings,
-                    check,
-                )?;
+                let cuts = Cuts::new();
+                let wals =
+                    source_wals::read_all(&services.store, &image, &view, &cuts, settings, check)?;
                 Ok(Self { view: view.clone(), image, wals })
             });
             let later = services.read_view().map_err(failed)?;

@@ -198,13 +198,10 @@ impl<'a> Plan<'a> {
 
 impl BrokerPlan {
     fn validate(&self, env: &Env) -> Result<(), CommandError> {
-        let loaded = BrokerArguments {
-            listen: Some(self.listen.to_string()),
-            set: self.settings.clone(),
-            ..Default::default()
-        }
-        .load(env.files.as_ref());
-        loaded.map(drop).map_err(usage)
+        let listen = Some(self.listen.to_string());
+        let arguments =
+            BrokerArguments { listen, set: self.settings.clone(), ..Default::default() };
+        arguments.load(env.files.as_ref()).map(drop).map_err(usage)
     }
 }
 

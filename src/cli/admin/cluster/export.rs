@@ -28,6 +28,7 @@ use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::remote::wal::{self, Entry, LogId};
 use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
+use tokio::runtime::Runtime;
 
 use super::{ExportArguments, READ_ATTEMPTS_MAX, changes_too_fast};
 
@@ -139,7 +140,7 @@ fn download(
     let replacements = restored.wals.iter().flat_map(ReadWal::replacements);
     let store = with_replacements(&services.store, replacements).map_err(failed)?;
     let preflight = Preflight::read(env, settings).map_err(failed)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = Runtime::new()?;
     let opened = app::cluster::open_detached(env.clone(), preflight, store);
     let broker = runtime.block_on(opened).map_err(failed)?;
     let _context = runtime.enter();
@@ -269,12 +270,8 @@ fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> 
     image.next_producer_id = producer_ids::next_after_restore(&image, env.random.as_ref());
     schema_ids::set_gap(&mut image, env.random.as_ref());
     let id = SnapshotId { end: image.end_offset, epoch: Entry::EPOCH };
-    metadata_log::import(
-        files,
-        &directory.join(METADATA_DIRECTORY),
-        id,
-        &shared_log::snapshot(&image, now),
-    )?;
+    let snapshot = shared_log::snapshot(&image, now);
+    metadata_log::import(files, &directory.join(METADATA_DIRECTORY), id, &snapshot)?;
     let identity =
         MetaProperties { cluster_id: image.cluster_id, node_id, directory_id: Some(directory_id) };
     write_atomically(files, &directory.join(MetaProperties::FILE_NAME), &identity.encode(now))

@@ -11,7 +11,7 @@ use highwater_app::{self as app, Preflight};
 use highwater_broker::Broker;
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::{CommandError, failed};
-use highwater_cli_files::stopped_node::{NodeArguments, without_deletions};
+use highwater_cli_files::stopped_node::{NodeArguments, allow_unenforced_acls, without_deletions};
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, FileLock, Overlay};
 use highwater_metadata::etcd::ClusterState;
@@ -21,8 +21,7 @@ use highwater_storage::remote::Marker;
 use highwater_storage::remote::wal::{self, SummaryId, WalId};
 use highwater_types::TopicName;
 use parking_lot::Mutex;
-
-use super::with_unenforced_acls;
+use tokio::runtime::Runtime;
 
 pub(super) fn run(
     env: &Env,
@@ -30,7 +29,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut node = node.clone();
-    node.set = with_unenforced_acls(&node.set);
+    node.set.push(allow_unenforced_acls());
     let settings = without_deletions(node.load(env.files.as_ref())?.settings);
     let services = Services::connect(&settings, &Network::default()).map_err(failed)?;
     check_unused(&services)?;
@@ -49,7 +48,7 @@ pub(super) fn run(
     let newest = wal::list(&services.store).map_err(failed)?.pop();
     let term = newest.map_or(1, |newest| newest.term.saturating_add(1));
     let summary = SummaryId { wal: WalId { term, random: env.random.next_u64() }, sequence: 1 };
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = Runtime::new()?;
     let opened = app::cluster::open_detached(overlay, preflight, Arc::clone(&services.store));
     let broker = runtime.block_on(opened).map_err(failed)?;
     let node_id = broker.settings.node_id;

@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use highwater_app::cluster::{Network, Services};
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
 use highwater_cli_base::{CommandError, connect, failed, usage};
-use highwater_cli_files::stopped_node::NodeArguments;
+use highwater_cli_files::stopped_node::{NodeArguments, allow_unenforced_acls};
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 
@@ -204,20 +204,11 @@ pub fn run(
 
 impl ClusterArguments {
     fn load(&self, env: &Env) -> Result<BrokerSettings, CommandError> {
-        let loaded = BrokerArguments {
-            config: self.config.clone(),
-            set: with_unenforced_acls(&self.set),
-            ..Default::default()
-        }
-        .load(env.files.as_ref());
-        Ok(loaded.map_err(usage)?.settings)
+        let mut set = self.set.clone();
+        set.push(allow_unenforced_acls());
+        let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
+        Ok(arguments.load(env.files.as_ref()).map_err(usage)?.settings)
     }
-}
-
-/// No client is served, so a configured authorizer is not a reason to fail.
-fn with_unenforced_acls(set: &[(String, String)]) -> Vec<(String, String)> {
-    let allow = (highwater_config::ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned());
-    set.iter().cloned().chain([allow]).collect()
 }
 
 fn changes_too_fast() -> CommandError {

@@ -36,7 +36,8 @@ pub(super) async fn run(
     let mut cluster = arguments.address.cluster().await?;
     // While a partition moves, its old leader is listed as a further replica.
     let described = settled(&mut cluster).await?;
-    let displaced = partitions(&described)
+    let displaced = described
+        .partitions()
         .filter(|partition| !has_live_preferred(&described, partition))
         .count();
     if displaced > 0 {
@@ -114,7 +115,7 @@ async fn settled(cluster: &mut Cluster) -> Result<ClusterDescription, CommandErr
             has_live_preferred(&described, partition)
                 && partition.replicas.first() != Some(&partition.leader)
         };
-        let moving = partitions(&described).filter(is_moving).count();
+        let moving = described.partitions().filter(is_moving).count();
         if moving == 0 {
             return Ok(described);
         }
@@ -130,10 +131,6 @@ async fn settled(cluster: &mut Cluster) -> Result<ClusterDescription, CommandErr
             )));
         }
     }
-}
-
-fn partitions(described: &ClusterDescription) -> impl Iterator<Item = &PartitionDescription> {
-    described.topics.iter().flat_map(|topic| &topic.partitions)
 }
 
 fn has_live_preferred(described: &ClusterDescription, partition: &PartitionDescription) -> bool {

@@ -40,15 +40,10 @@ pub(super) fn run(
     // Everything is read, so that a store that cannot be used changes nothing.
     let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
         state.metadata = root(cluster_version::of(&image)).unwrap_or(state.metadata);
-        source_wals::read_all(
-            &services.store,
-            &image,
-            &view,
-            &Cuts::new(),
-            settings,
-            SegmentCheck::Size,
-        )
-        .map(|wals| (image, wals))
+        let check = SegmentCheck::Size;
+        let wals =
+            source_wals::read_all(&services.store, &image, &view, &Cuts::new(), settings, check)?;
+        Ok((image, wals))
     });
     let (image, read) = read.map_err(|error| failed(services.restore_error(error)))?;
     // Without etcd's record of the newest entry, the store may be an older copy.

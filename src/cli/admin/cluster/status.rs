@@ -44,8 +44,7 @@ pub(super) async fn run(
     let mut table =
         Table::new(["broker", "state", "address", "rack", "leaders", "preferred", "shards"]);
     rows.iter().for_each(|row| row.add_to(&mut table));
-    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
-    let leaderless = partitions.filter(|partition| partition.leader < 0).count() as u64;
+    let leaderless = described.partitions().filter(|partition| partition.leader < 0).count() as u64;
     let write_text = |out: &mut dyn Write| {
         table.write(out)?;
         write_store_requests(&rows, out)?;
@@ -66,10 +65,8 @@ pub(super) async fn run(
 async fn store_requests(cluster: &mut Cluster, broker: i32) -> Option<[u64; 4]> {
     let mut call = Client::store_requests_per_hour;
     let response = cluster.once(Route::Broker(broker), &mut call);
-    <dyn Clock>::timeout(&SystemClock::default(), STORE_REQUESTS_TIMEOUT, response)
-        .await
-        .ok()?
-        .ok()?
+    let clock: &dyn Clock = &SystemClock::default();
+    clock.timeout(STORE_REQUESTS_TIMEOUT, response).await.ok()?.ok()?
 }
 
 fn write_store_requests(rows: &[Row<'_>], out: &mut dyn Write) -> io::Result<()> {

@@ -226,11 +226,7 @@ fn write_row(out: &mut dyn Write, row: &Setting) -> io::Result<()> {
     }
     writeln!(out)?;
     writeln!(out, "  accepts   {}", accepted(row))?;
-    writeln!(
-        out,
-        "  default   {}",
-        row.default.map_or("(not set)", |text| if text.is_empty() { "\"\"" } else { text })
-    )?;
+    writeln!(out, "  default   {}", shown_value(row.default, false))?;
     writeln!(out, "  set on    {}", scope_text(row))?;
     writeln!(out, "  support   {}", status_text(row))
 }

@@ -6,9 +6,8 @@ use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_kafka_client::{Cluster, PartitionOutcome};
+use highwater_kafka_client::{Cluster, PartitionKey, PartitionOutcome};
 
-use super::lag::PartitionKey;
 use super::scope::TopicScope;
 
 #[derive(Debug, Args)]

@@ -7,16 +7,17 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::{OutputArguments, partitions_json, write_json};
+use highwater_cli_base::output::format::{
+    OutputArguments, format_partitions, partitions_json, write_json,
+};
 use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::{Table, optional, printable};
-use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember};
+use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember, PartitionKey};
 use highwater_types::Offset;
 use serde_json::{Value, json};
 
-use super::lag::{self, PartitionKey};
 use super::time_lag::time_lag;
-use super::{Described, describe_unless_shared, streams};
+use super::{Described, describe_unless_shared, lag, streams};
 
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
@@ -134,14 +135,8 @@ fn members(described: &Described, out: &mut dyn Write) -> io::Result<()> {
     table.write(out)
 }
 
-/// Formats partitions in the syntax of `--topic`, such as `orders:0,2`, with a space between
-/// topics.
 pub fn assignment(partitions: &[PartitionKey]) -> String {
-    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|run| {
-        let indexes: Vec<String> = run.iter().map(|(_, index)| index.to_string()).collect();
-        format!("{}:{}", run[0].0, indexes.join(","))
-    });
-    topics.collect::<Vec<_>>().join(" ")
+    format_partitions(partitions).join(" ")
 }
 
 pub(crate) fn member_count(count: usize) -> String {
@@ -194,9 +189,12 @@ async fn partition_lags<'a>(
     group: &'a GroupDescription,
 ) -> Result<Vec<PartitionLag<'a>>, CommandError> {
     let committed = lag::by_partition(cluster.committed(&group.group).await?);
-    let owners = owners(group);
-    let partitions: BTreeSet<&PartitionKey> =
-        committed.keys().chain(owners.keys().copied()).collect();
+    let mut owners = BTreeMap::new();
+    for member in &group.members {
+        owners.extend(member.assignment.iter().map(|partition| (partition, member)));
+    }
+    let mut partitions = BTreeSet::new();
+    partitions.extend(committed.keys().chain(owners.keys().copied()));
     let log_offsets = lag::log_offsets(cluster, partitions.iter().copied()).await?;
     let mut lags = Vec::new();
     for partition in partitions {
@@ -211,24 +209,10 @@ async fn partition_lags<'a>(
         };
         let end = log.map(|log| log.high_watermark);
         let owner = owners.get(partition).copied();
-        lags.push(PartitionLag {
-            partition: partition.clone(),
-            committed,
-            end,
-            lag,
-            time_lag,
-            owner,
-        });
+        let partition = partition.clone();
+        lags.push(PartitionLag { partition, committed, end, lag, time_lag, owner });
     }
     Ok(lags)
-}
-
-/// The member that each partition is assigned to.
-fn owners(group: &GroupDescription) -> BTreeMap<&PartitionKey, &GroupMember> {
-    let members = group.members.iter();
-    members
-        .flat_map(|member| member.assignment.iter().map(move |partition| (partition, member)))
-        .collect()
 }
 
 /// Holds all three views of the command.

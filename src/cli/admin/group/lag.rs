@@ -1,17 +1,15 @@
 //! Computes consumer lag from committed offsets and log offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use highwater_cli_base::CommandError;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    Cluster, CommittedOffset, ConfigResource, ListedPartition, OffsetAt, ShareOffset, Topics,
+    Cluster, CommittedOffset, ConfigResource, OffsetAt, PartitionKey, ShareOffset, Topics,
 };
 use highwater_log::Isolation;
 use highwater_types::lag::unread;
 use highwater_types::{Offset, PartitionIndex};
-
-pub(super) use highwater_kafka_client::PartitionKey;
 
 pub(crate) const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
 
@@ -45,7 +43,6 @@ pub(crate) async fn share_offsets(
         offsets.push(ShareOffset { partition, start_offset: None, lag: None });
     }
     offsets.sort_by(|a, b| a.partition.cmp(&b.partition));
-    let unstarted = BTreeSet::from_iter(unstarted);
     let behind = offsets.iter().filter(|position| position.lag.is_some_and(|lag| lag > 0));
     let behind = behind.map(|position| &position.partition);
     let logs = log_offsets(cluster, behind.chain(&unstarted)).await?;
@@ -59,12 +56,12 @@ pub(crate) async fn share_offsets(
     Ok(offsets)
 }
 
-/// The further partitions of the topics in `known`.
+/// The further partitions of the topics in `known`, which is sorted.
 async fn added_partitions(
     cluster: &mut Cluster,
     known: &[ShareOffset],
 ) -> Result<Vec<PartitionKey>, CommandError> {
-    let known: BTreeSet<_> = known.iter().map(|position| &position.partition).collect();
+    let known = Vec::from_iter(known.iter().map(|position| &position.partition));
     let mut names: Vec<_> = known.iter().map(|(topic, _)| topic.as_str()).collect();
     names.dedup();
     let mut added = Vec::new();
@@ -74,25 +71,25 @@ async fn added_partitions(
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
             described => described?,
         };
-        let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
-        let all =
-            partitions.map(|partition| (name.to_owned(), PartitionIndex::new(partition.index)));
-        added.extend(all.filter(|partition| !known.contains(partition)));
+        let all = described.indexes().into_iter().map(|index| (name.to_owned(), index));
+        added.extend(all.filter(|partition| known.binary_search(&partition).is_err()));
     }
     Ok(added)
 }
 
 /// False if the caller may not describe the group's configs.
 async fn starts_at_earliest(cluster: &mut Cluster, group: &str) -> bool {
-    let configs = cluster.describe_configs(ConfigResource::Group(group)).await.unwrap_or_default();
-    let reset = configs.iter().find(|entry| entry.name == SHARE_OFFSET_RESET);
-    let reset = reset.and_then(|entry| entry.value.as_deref());
-    reset.is_some_and(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
+    let configs = cluster.config_values(ConfigResource::Group(group)).await.unwrap_or_default();
+    configs
+        .get(SHARE_OFFSET_RESET)
+        .is_some_and(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
 }
 
-/// Indexes committed offsets by partition.
 pub(super) fn by_partition(committed: Vec<CommittedOffset>) -> BTreeMap<PartitionKey, Offset> {
-    committed.into_iter().map(|entry| ((entry.topic, entry.partition), entry.offset)).collect()
+    let mut offsets = BTreeMap::new();
+    offsets
+        .extend(committed.into_iter().map(|entry| ((entry.topic, entry.partition), entry.offset)));
+    offsets
 }
 
 /// Fetches the offset range of each partition. Partitions that do not exist are omitted.
@@ -130,17 +127,14 @@ pub(super) async fn offsets(
     at: OffsetAt,
 ) -> Result<BTreeMap<PartitionIndex, Offset>, CommandError> {
     let listed = cluster.list_offsets(topic, partitions, at, Isolation::ReadUncommitted).await;
-    listed.into_iter().filter_map(skip_unknown_partition).collect()
-}
-
-fn skip_unknown_partition(
-    (partition, result): ListedPartition,
-) -> Option<Result<(PartitionIndex, Offset), CommandError>> {
-    match result {
-        Ok(listed) => Some(Ok((partition, listed.offset))),
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
-        Err(error) => Some(Err(error.into())),
+    let mut offsets = BTreeMap::new();
+    for (partition, result) in listed {
+        match result {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+            result => offsets.extend([(partition, result?.offset)]),
+        }
     }
+    Ok(offsets)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `highwater group list`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::Write;
 
 use clap::Args;
@@ -10,12 +10,12 @@ use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{ClientError, Cluster, ListedGroup, Topics};
+use highwater_kafka_client::{ClientError, Cluster, ListedGroup, PartitionKey, Topics};
 use highwater_types::lag::{ConsumerPosition, TotalLag};
 use highwater_types::{Offset, PartitionIndex};
 use serde_json::json;
 
-use super::lag::{self, LogOffsets, PartitionKey};
+use super::lag::{self, LogOffsets};
 
 /// The group types whose committed offsets are listed.
 const TYPES_WITH_OFFSETS: [&str; 4] = ["classic", "consumer", "streams", ""];
@@ -143,7 +143,7 @@ async fn consumed_logs(
     cluster: &mut Cluster,
     rows: &[Row],
 ) -> Result<BTreeMap<PartitionKey, LogOffsets>, CommandError> {
-    let consumed: BTreeSet<_> = rows.iter().flat_map(|row| &row.topics).collect();
+    let consumed: HashSet<_> = rows.iter().flat_map(|row| &row.topics).collect();
     if consumed.is_empty() {
         return Ok(BTreeMap::new());
     }

@@ -7,19 +7,21 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::datetime::{ago, parse_duration, parse_timestamp};
 use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_cli_base::{CommandError, failed};
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use highwater_env::{Disk, FileSystem};
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{Cluster, CommittedOffset, Coordinated, OffsetAt, Topics};
+use highwater_kafka_client::{
+    Cluster, CommittedOffset, Coordinated, OffsetAt, PartitionKey, PartitionOutcome, Topics,
+};
 use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::csv::{self, Entry};
 use super::describe::member_count;
-use super::lag::{self, PartitionKey};
+use super::lag;
 use super::scope::TopicScope;
 
 /// The size limit of `--from-file`, enough for a million partitions.
@@ -171,12 +173,9 @@ pub(crate) async fn plan_from(
     };
     let current_offsets = current_offsets(cluster, partitions, committed).await?;
     let targets = targets(cluster, goal, entries, &current_offsets).await?;
-    let planned: Result<Vec<PlannedReset>, _> = current_offsets
-        .into_iter()
-        .zip(targets)
-        .map(|(current, target)| plan(current, target))
-        .collect();
-    planned.map_err(|refused| CommandError::Failed(refused.to_string()))
+    let planned =
+        current_offsets.into_iter().zip(targets).map(|(current, target)| plan(current, target));
+    planned.collect::<Result<_, _>>().map_err(failed)
 }
 
 /// The committed offsets of `group` in `topics`, or all of them if no topic is given.
@@ -273,20 +272,11 @@ async fn scope(
     for TopicScope { topic, partitions } in topics {
         let partitions = match partitions {
             Some(partitions) => partitions.clone(),
-            None => all_partitions(cluster, topic).await?,
+            None => cluster.describe(Topics::Named(&[topic])).await?.indexes(),
         };
         all.extend(partitions.into_iter().map(|index| (topic.clone(), index)));
     }
     Ok(all)
-}
-
-async fn all_partitions(
-    cluster: &mut Cluster,
-    topic: &str,
-) -> Result<Vec<PartitionIndex>, CommandError> {
-    let described = cluster.describe(Topics::Named(&[topic])).await?;
-    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
-    Ok(partitions.map(|partition| PartitionIndex::new(partition.index)).collect())
 }
 
 async fn current_offsets(
@@ -323,7 +313,8 @@ async fn targets(
 ) -> Result<Vec<Target>, CommandError> {
     if let Some(entries) = entries {
         let offset = |entry: Entry| ((entry.topic, entry.partition), entry.offset);
-        let offsets: BTreeMap<PartitionKey, i64> = entries.into_iter().map(offset).collect();
+        let mut offsets = BTreeMap::new();
+        offsets.extend(entries.into_iter().map(offset));
         // Both are sorted by topic and partition.
         return Ok(offsets.into_values().map(Target::Offset).collect());
     }
@@ -349,14 +340,10 @@ pub async fn commit(
 ) -> Result<(), CommandError> {
     let offsets: Vec<CommittedOffset> = planned.iter().map(to_commit).collect();
     let outcomes = cluster.commit(group, &offsets).await?;
-    let refused: Vec<String> = outcomes
-        .iter()
-        .filter_map(|outcome| {
-            let topic = &outcome.topic;
-            let partition = outcome.partition;
-            Some(format!("{topic}-{partition}: {}", outcome.refused?.text()))
-        })
-        .collect();
+    let refused = outcomes.iter().filter_map(|PartitionOutcome { topic, partition, refused }| {
+        Some(format!("{topic}-{partition}: {}", refused.as_ref()?.text()))
+    });
+    let refused = Vec::from_iter(refused);
     if refused.is_empty() { Ok(()) } else { Err(CommandError::Failed(refused.join("\n"))) }
 }
 

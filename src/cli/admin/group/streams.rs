@@ -7,11 +7,11 @@ use highwater_cli_base::output::table::Table;
 use highwater_coordinator::streams::messages::{
     DescribedGroup, DescribedMember, TaskIds, TaskLists,
 };
-use highwater_kafka_client::{Cluster, GroupDescription, GroupMember, GroupType};
+use highwater_kafka_client::{Cluster, GroupDescription, GroupMember, GroupType, PartitionKey};
 use highwater_types::PartitionIndex;
 use serde_json::{Value, json};
 
-use super::lag::{self, PartitionKey};
+use super::lag;
 
 /// Describes the group as if its members were consumers of the partitions of their active tasks.
 pub(super) async fn as_consumer_group(

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use highwater_cli_base::CommandError;
+use highwater_cli_base::datetime::elapsed;
 use highwater_cli_records::record;
 use highwater_env::{Clock, SystemClock};
-use highwater_kafka_client::{Cluster, FetchFrom};
+use highwater_kafka_client::{Cluster, FetchFrom, PartitionKey};
 use highwater_log::Isolation;
 use highwater_records::scan::scan;
 use highwater_types::{Offset, Timestamp};
 
-use super::lag::{LogOffsets, PartitionKey};
+use super::lag::LogOffsets;
 
 /// The broker always returns at least one complete batch, whatever its size.
 const FETCH_BYTES: i32 = 1;
@@ -52,12 +53,7 @@ pub(super) async fn time_lag(
 }
 
 fn age(timestamp: Timestamp, now: Timestamp) -> Option<Duration> {
-    if timestamp < Timestamp::new(0) {
-        return None;
-    }
-    // A timestamp in the future counts as age zero.
-    let millis = now.get().saturating_sub(timestamp.get());
-    Some(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
+    (timestamp >= Timestamp::new(0)).then(|| elapsed(timestamp, now))
 }
 
 #[cfg(test)]

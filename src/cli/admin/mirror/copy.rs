@@ -73,8 +73,13 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
     let mark = data_dir.join(UNFINISHED_COPY_FILE);
     write_atomically(env.files.as_ref(), &mark, &[])?;
     let _context = runtime.enter();
-    let mut display = Display::default();
-    let show = &mut |progress| display.show(progress);
+    let mut bar = None;
+    let mut last = CopyProgress::default();
+    let show = &mut |progress: CopyProgress| {
+        let bar = bar.get_or_insert_with(|| Progress::for_offsets("copied", progress.total));
+        bar.set_offsets(progress.copied, progress.bytes);
+        last = progress;
+    };
     let copied =
         highwater_mirror::copy(Arc::clone(&broker), config, copy_from(*from), show, signals.next());
     let closed = broker.close().map_err(failed);
@@ -84,34 +89,13 @@ pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), 
     let notes = notes.inspect_err(|_| drop(remove_contents(env.files.as_ref(), data_dir)))?;
     env.files.remove_file(&mark)?;
     env.files.sync_dir(data_dir)?;
-    let CopyProgress { topics, total, bytes, .. } = display.finish();
+    drop(bar);
+    let CopyProgress { topics, total, bytes, .. } = last;
     let topics = format_count(topics as u64, "topic");
     let size = format_size(i64::try_from(bytes).unwrap_or(i64::MAX));
-    writeln!(
-        out,
-        "Copied {topics} to {}: {}, {size}.",
-        data_dir.display(),
-        format_count(total, "offset")
-    )?;
+    let offsets = format_count(total, "offset");
+    writeln!(out, "Copied {topics} to {}: {offsets}, {size}.", data_dir.display())?;
     Ok(notes.iter().try_for_each(|note| writeln!(out, "Note: {}", printable(note)))?)
-}
-
-#[derive(Default)]
-struct Display {
-    bar: Option<Progress>,
-    last: CopyProgress,
-}
-
-impl Display {
-    fn show(&mut self, progress: CopyProgress) {
-        let bar = self.bar.get_or_insert_with(|| Progress::for_offsets("copied", progress.total));
-        bar.set_offsets(progress.copied, progress.bytes);
-        self.last = progress;
-    }
-
-    fn finish(self) -> CopyProgress {
-        self.last
-    }
 }
 
 fn copy_from(position: StartPosition) -> CopyFrom {

@@ -12,9 +12,9 @@ use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::datetime::parse_timeout;
-use highwater_cli_base::output::format::{OutputArguments, write_json};
+use highwater_cli_base::output::format::{OutputArguments, joined, write_json};
 use highwater_cli_base::output::table::printable;
-use highwater_kafka_client::{ClientError, Route};
+use highwater_kafka_client::{Client, ClientError, Route};
 use highwater_types::error_code::ErrorCode;
 
 /// How long a promotion or a comparison may take, besides `--wait`.
@@ -144,9 +144,7 @@ async fn call(
     wait: Duration,
 ) -> Result<MirrorResponse, CommandError> {
     let mut cluster = connection.cluster().await?;
-    let mut send = async |client: &mut highwater_kafka_client::Client| {
-        client.mirror_command(request, wait).await
-    };
+    let mut send = async |client: &mut Client| client.mirror_command(request, wait).await;
     let response = cluster.once(Route::Any, &mut send).await.map_err(|error| match error {
         ClientError::Closed { .. } => CommandError::Failed(format!(
             "{}\nThe broker has shut down, or it has no mirror commands. Send them to the \
@@ -165,6 +163,5 @@ async fn call(
 }
 
 fn refusal(reasons: &[String]) -> CommandError {
-    let lines: Vec<_> = reasons.iter().map(|reason| printable(reason)).collect();
-    CommandError::Failed(lines.join("\n"))
+    CommandError::Failed(joined(reasons.iter().map(|reason| printable(reason)), "\n"))
 }

@@ -5,12 +5,13 @@ use std::net::IpAddr;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::Table;
 use highwater_kafka_client::Route;
 use highwater_security::quota::{Entity, EntityType, Match, QuotaKey, QuotaTable};
 use serde_json::{Value, json};
 
-use super::{CommonArguments, entity_json, format_value};
+use super::{entity_json, format_value};
 
 #[derive(Debug, Args)]
 pub struct ExplainArguments {
@@ -24,7 +25,7 @@ pub struct ExplainArguments {
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<IpAddr>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 /// The quota of one kind that applies.
@@ -38,7 +39,7 @@ pub(super) async fn explain(
     arguments: &ExplainArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let quotas = cluster.on(Route::Any, async |client| client.describe_quotas(&[], false).await);
     let table = QuotaTable::new(quotas.await?);
     let explained = QuotaKey::ALL.map(|key| (key.name(), arguments.explain(&table, key)));
@@ -51,7 +52,7 @@ pub(super) async fn explain(
             None => table.push([key, &"unlimited", &"", &""]),
         }
     }
-    Ok(arguments.common.output.write_list(out, &explained, explanation_json, &table)?)
+    Ok(arguments.request.output.write_list(out, &explained, explanation_json, &table)?)
 }
 
 fn explanation_json((key, found): &(&str, Option<Explanation>)) -> Value {

@@ -6,8 +6,7 @@ mod explain;
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::connect::{self, ConnectionArguments};
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::output::human::format_size;
 use highwater_cli_base::output::table::Table;
 use highwater_cli_base::{CommandError, usage};
@@ -54,19 +53,11 @@ Example:
 }
 
 #[derive(Debug, Args)]
-struct CommonArguments {
-    #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
-}
-
-#[derive(Debug, Args)]
 pub struct ListArguments {
     #[command(flatten)]
     entity: EntityArguments,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -77,7 +68,7 @@ pub struct SetArguments {
     #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_setting)]
     settings: Vec<(QuotaKey, f64)>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -88,18 +79,18 @@ pub struct DeleteArguments {
     #[arg(value_name = "KEY", value_parser = parse_key)]
     keys: Vec<QuotaKey>,
     #[command(flatten)]
-    common: CommonArguments,
+    request: RequestArguments,
 }
 
 pub fn run(command: &QuotaCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
-        let (quotas, common) = match command {
-            QuotaCommand::List(arguments) => (list(arguments).await?, &arguments.common),
-            QuotaCommand::Set(arguments) => (set(arguments).await?, &arguments.common),
-            QuotaCommand::Delete(arguments) => (delete(arguments).await?, &arguments.common),
+        let (quotas, request) = match command {
+            QuotaCommand::List(arguments) => (list(arguments).await?, &arguments.request),
+            QuotaCommand::Set(arguments) => (set(arguments).await?, &arguments.request),
+            QuotaCommand::Delete(arguments) => (delete(arguments).await?, &arguments.request),
             QuotaCommand::Explain(arguments) => return explain::explain(arguments, out).await,
         };
-        Ok(common.output.write(
+        Ok(request.output.write(
             out,
             || quotas.iter().map(quota_json).collect(),
             |out| write_table(out, &quotas),
@@ -113,7 +104,7 @@ fn quota_json(quota: &Quota) -> Value {
 
 async fn list(arguments: &ListArguments) -> Result<Vec<Quota>, CommandError> {
     let filter: Vec<_> = arguments.entity.parts().map(FilterComponent::exactly).collect();
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     Ok(cluster.on(Route::Any, async |client| client.describe_quotas(&filter, false).await).await?)
 }
 
@@ -133,7 +124,7 @@ async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
     }
     let changes: Vec<_> =
         quotas.iter().map(|quota| (quota.key.as_str(), Some(quota.value))).collect();
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     cluster.alter_quotas(&entity, &changes).await?;
     Ok(quotas)
 }
@@ -141,7 +132,7 @@ async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
 async fn delete(arguments: &DeleteArguments) -> Result<Vec<Quota>, CommandError> {
     let entity = arguments.entity.entity()?;
     let keys = &arguments.keys;
-    let mut cluster = arguments.common.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let mut quotas = cluster.quotas_of(&entity).await?;
     quotas.retain(|quota| keys.is_empty() || keys.iter().any(|key| key.name() == quota.key));
     let changes: Vec<_> = quotas.iter().map(|quota| (quota.key.as_str(), None)).collect();

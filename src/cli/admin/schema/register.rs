@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, read_input};
 use highwater_cli_records::schema::client::escape;
 use highwater_config::decode_commented_text;
-use highwater_env::{Disk, FileSystem};
+use highwater_env::Disk;
 use highwater_gateway_schema::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -152,10 +152,8 @@ impl SchemaArguments {
         let unreadable = |cause: &dyn std::fmt::Display| {
             CommandError::Usage(format!("cannot read {}: {cause}", self.file.display()))
         };
-        let bytes = Disk.read_stream(&self.file, SCHEMA_BYTES_MAX as u64);
-        let bytes = bytes
-            .map_err(|error| unreadable(&error))?
-            .ok_or_else(|| unreadable(&"no such file"))?;
+        let bytes = read_input(&Disk, &self.file, SCHEMA_BYTES_MAX as u64);
+        let bytes = bytes.map_err(|error| unreadable(&error))?;
         let text = decode_commented_text(&bytes).map_err(|error| unreadable(&error))?;
         let schema_type = select_type(self.schema_type, &self.file, &text)
             .map_err(|cause| CommandError::Usage(format!("{}: {cause}", self.file.display())))?;

@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use highwater_cli_base::CommandError;
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_records::schema::client::{RegistryClient, escape, type_of};
 use serde_json::{Value, json};
@@ -117,9 +118,8 @@ pub(super) async fn get(arguments: &GetArguments, out: &mut dyn Write) -> Result
     };
     let text = |out: &mut dyn Write| {
         let mut lines = found["schema"].as_str().unwrap_or_default().lines();
-        lines.try_for_each(|line| {
-            writeln!(out, "{}", line.split('\t').map(printable).collect::<Vec<_>>().join("\t"))
-        })
+        lines
+            .try_for_each(|line| writeln!(out, "{}", joined(line.split('\t').map(printable), "\t")))
     };
     Ok(arguments.shared.output.write(out, json, text)?)
 }
@@ -148,8 +148,7 @@ pub(super) async fn delete(
     let text = |out: &mut dyn Write| {
         let verb = if *permanent { "permanently deleted" } else { "deleted" };
         let noun = if versions.len() == 1 { "version" } else { "versions" };
-        let numbers: Vec<_> = versions.iter().map(Value::to_string).collect();
-        writeln!(out, "{verb} {noun} {} of {}", numbers.join(", "), printable(subject))
+        writeln!(out, "{verb} {noun} {} of {}", joined(&versions, ", "), printable(subject))
     };
     Ok(shared.output.write(out, || json!({ "subject": subject, "versions": versions }), text)?)
 }

@@ -77,8 +77,7 @@ pub(super) async fn add_partitions(
     let Growth { num, total } = &arguments.growth;
     let mut cluster = arguments.address.cluster().await?;
     let described = cluster.describe(Topics::Named(&[name])).await?;
-    let current: usize = described.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let current = i32::try_from(current).unwrap_or(i32::MAX);
+    let current = i32::try_from(described.partitions().count()).unwrap_or(i32::MAX);
     let total = total.unwrap_or(current.saturating_add(num.unwrap_or(0)));
     if total != current {
         cluster.create_partitions(name, total).await?;

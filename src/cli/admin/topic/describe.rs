@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::format::{OutputArguments, joined};
 use highwater_cli_base::output::human::{format_count, format_size};
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::{CommandError, whole_name_pattern};
 use highwater_kafka_client::{Cluster, OffsetAt, PartitionDescription, TopicDescription, Topics};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
+use regex::Regex;
 use serde_json::{Value, json};
-
-use super::TopicPattern;
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
@@ -23,8 +22,8 @@ pub struct ListArguments {
     #[arg(long)]
     internal: bool,
     /// Show only topics whose whole name matches this regular expression
-    #[arg(long, value_name = "REGEX")]
-    pattern: Option<TopicPattern>,
+    #[arg(long, value_name = "REGEX", value_parser = whole_name_pattern)]
+    pattern: Option<Regex>,
     /// Show the size of each topic in the log directories of all brokers, the largest first
     #[arg(long)]
     sizes: bool,
@@ -60,7 +59,7 @@ pub(super) async fn list(
     let mut topics = cluster.describe(Topics::All).await?.topics;
     topics.retain(|topic| arguments.internal || !topic.internal);
     if let Some(pattern) = &arguments.pattern {
-        topics.retain(|topic| pattern.matches(&topic.name));
+        topics.retain(|topic| pattern.is_match(&topic.name));
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     if arguments.sizes {
@@ -168,8 +167,8 @@ impl TopicOffsets {
                 "{:<9}  {:<6}  {:<8}  {:<7}  {first:<12}  {end}",
                 partition.index,
                 partition.leader,
-                nodes(&partition.replicas),
-                nodes(&partition.isr),
+                joined(&partition.replicas, ","),
+                joined(&partition.isr, ","),
             )?;
         }
         Ok(())
@@ -188,9 +187,4 @@ fn summary(topic: &TopicDescription) -> Value {
 
 fn partitions(topic: &TopicDescription) -> String {
     format_count(topic.partitions.len() as u64, "partition")
-}
-
-fn nodes(ids: &[i32]) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
-    ids.join(",")
 }

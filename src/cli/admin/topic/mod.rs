@@ -5,11 +5,11 @@ mod describe;
 mod trim;
 
 use std::io::Write;
-use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::CommandError;
+use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::{CommandError, whole_name_pattern};
 use highwater_config::without_unit;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, NewTopic, Topics};
@@ -81,12 +81,7 @@ pub struct CreateArguments {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Topic setting; may be repeated
-    #[arg(
-        long = "set",
-        short,
-        value_name = "KEY=VALUE",
-        value_parser = highwater_cli_base::broker_arguments::parse_key_value
-    )]
+    #[arg(long = "set", short, value_name = "KEY=VALUE", value_parser = parse_key_value)]
     set: Vec<(String, String)>,
     /// Succeed if the topic already exists
     #[arg(long)]
@@ -105,8 +100,8 @@ pub struct DeleteArguments {
     names: Vec<String>,
     /// Select the topics whose whole name matches this regular expression, apart from internal
     /// ones; a dry run unless --execute is given
-    #[arg(long, value_name = "REGEX", conflicts_with = "names")]
-    pattern: Option<TopicPattern>,
+    #[arg(long, value_name = "REGEX", conflicts_with = "names", value_parser = whole_name_pattern)]
+    pattern: Option<Regex>,
     /// Delete the topics that --pattern selects
     #[arg(long, requires = "pattern")]
     execute: bool,
@@ -182,33 +177,13 @@ async fn delete(arguments: &DeleteArguments, out: &mut dyn Write) -> Result<(), 
 
 async fn matching_topics(
     cluster: &mut Cluster,
-    pattern: &TopicPattern,
+    pattern: &Regex,
 ) -> Result<Vec<String>, CommandError> {
     let mut topics = cluster.describe(Topics::All).await?.topics;
-    topics.retain(|topic| !topic.internal && pattern.matches(&topic.name));
+    topics.retain(|topic| !topic.internal && pattern.is_match(&topic.name));
     if topics.is_empty() {
         return Err(CommandError::Failed("the pattern matches no topic's whole name".to_owned()));
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics.into_iter().map(|topic| topic.name).collect())
-}
-
-/// As in Kafka's tools, it must match the whole name.
-#[derive(Clone, Debug)]
-struct TopicPattern(Regex);
-
-impl FromStr for TopicPattern {
-    type Err = regex::Error;
-
-    fn from_str(text: &str) -> Result<Self, regex::Error> {
-        // Checked alone, because `a)|(b` would escape from the anchors.
-        Regex::new(text)?;
-        Regex::new(&format!("^(?:{text})$")).map(Self)
-    }
-}
-
-impl TopicPattern {
-    fn matches(&self, topic: &str) -> bool {
-        self.0.is_match(topic)
-    }
 }

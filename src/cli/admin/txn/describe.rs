@@ -6,16 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::format::{OutputArguments, partitions_json};
+use highwater_cli_base::datetime::{elapsed, format_timestamp};
+use highwater_cli_base::output::format::{OutputArguments, format_partitions, partitions_json};
 use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::printable;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::TransactionDescription;
 use highwater_types::Timestamp;
 use serde_json::{Value, json};
-
-use super::elapsed;
 
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
@@ -69,11 +67,7 @@ fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write)
     let age = format_duration(elapsed(*start, now));
     let what = if is_open(state) { "open" } else { "last" };
     writeln!(out, "  {what} transaction started {age} ago, at {}", format_timestamp(*start))?;
-    for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
-        let indexes: Vec<String> = topic.iter().map(|(_, index)| index.to_string()).collect();
-        writeln!(out, "  {}:{}", topic[0].0, indexes.join(","))?;
-    }
-    Ok(())
+    format_partitions(partitions).iter().try_for_each(|topic| writeln!(out, "  {topic}"))
 }
 
 /// Whether a transaction in this state blocks `read_committed` consumers.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::datetime::parse_duration;
+use highwater_cli_base::datetime::{elapsed, parse_duration};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::Table;
@@ -16,13 +16,13 @@ use highwater_config::mirror::is_read_only;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    ActiveProducer, ClientError, Cluster, ConfigResource, PartitionDescription, Topics,
-    TransactionDescription, TransactionFilter,
+    ActiveProducer, Cluster, ConfigResource, PartitionDescription, Topics, TransactionDescription,
+    TransactionFilter,
 };
 use highwater_types::{Offset, PartitionIndex, ProducerId, Timestamp};
 use serde_json::Value;
 
-use super::{elapsed, parse_partition};
+use super::parse_partition;
 
 #[derive(Debug, Args)]
 pub struct HangingArguments {
@@ -115,28 +115,29 @@ async fn open_for_longer(
     let mut found = Vec::new();
     for (topic, partition) in partitions(cluster, arguments).await? {
         let producers = match cluster.describe_producers(&topic, partition).await {
-            Ok(producers) => producers,
             // The topic was deleted in the meantime.
-            Err(error) if arguments.topic.is_none() && is_deleted(&error) => continue,
-            Err(error) => return Err(error.into()),
+            Err(error)
+                if arguments.topic.is_none()
+                    && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+            {
+                continue;
+            }
+            producers => producers?,
         };
         for active in producers {
-            let Some(start) = active.transaction_start else { continue };
-            if elapsed(active.last_timestamp, now) > limit {
+            if let Some(start_offset) = active.transaction_start
+                && elapsed(active.last_timestamp, now) > limit
+            {
                 found.push(OpenTransaction {
                     topic: topic.clone(),
                     partition,
-                    start_offset: start,
+                    start_offset,
                     active,
                 });
             }
         }
     }
     Ok(found)
-}
-
-fn is_deleted(error: &ClientError) -> bool {
-    error.code() == Some(ErrorCode::UnknownTopicOrPartition)
 }
 
 async fn partitions(
@@ -166,10 +167,8 @@ async fn mirrored_topics(cluster: &mut Cluster, open: &[OpenTransaction]) -> Has
     for of_topic in open.chunk_by(|a, b| a.topic == b.topic) {
         let topic = &of_topic[0].topic;
         // The search does not need the right to describe configs.
-        let configs = cluster.describe_configs(ConfigResource::Topic(topic)).await;
-        let configs = configs.unwrap_or_default().into_iter();
-        if is_read_only(&configs.filter_map(|config| Some((config.name, config.value?))).collect())
-        {
+        let configs = cluster.config_values(ConfigResource::Topic(topic)).await;
+        if is_read_only(&configs.unwrap_or_default()) {
             mirrored.insert(topic.clone());
         }
     }

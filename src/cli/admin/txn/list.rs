@@ -52,10 +52,9 @@ pub struct ListArguments {
 /// Parses either spelling of a state into its Kafka name.
 fn state(text: &str) -> Result<String, String> {
     let known = STATES.iter().find(|(ours, _)| normalized(ours) == normalized(text));
-    known.map(|(_, kafkas)| (*kafkas).to_owned()).ok_or_else(|| {
-        let names: Vec<&str> = STATES.iter().map(|(ours, _)| *ours).collect();
-        format!("expected one of {}", names.join(", "))
-    })
+    known
+        .map(|(_, kafkas)| (*kafkas).to_owned())
+        .ok_or_else(|| format!("expected one of {}", STATES.map(|(ours, _)| ours).join(", ")))
 }
 
 fn normalized(name: &str) -> String {

@@ -7,11 +7,10 @@ mod list;
 mod producers;
 
 use std::io::Write;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use highwater_cli_base::{CommandError, connect};
-use highwater_types::{PartitionIndex, Timestamp};
+use highwater_types::PartitionIndex;
 
 #[derive(Debug, Subcommand)]
 pub enum TransactionCommand {
@@ -82,10 +81,4 @@ pub fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<(), Comma
             TransactionCommand::Abort(arguments) => abort::abort(&arguments, out).await,
         }
     })
-}
-
-/// The time from `then` to `now`; zero if `then` is in the future.
-fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
-    let millis = now.get().saturating_sub(then.get());
-    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }

@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::datetime::elapsed;
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::{Table, optional};
@@ -13,7 +14,7 @@ use highwater_kafka_client::ActiveProducer;
 use highwater_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
-use super::{PartitionArguments, elapsed};
+use super::PartitionArguments;
 
 #[derive(Debug, Args)]
 pub struct ProducersArguments {
@@ -33,8 +34,6 @@ pub(super) async fn list(
     let PartitionArguments { topic, partition } = &arguments.partition;
     let producers = cluster.describe_producers(topic, *partition).await?;
     let now = SystemClock::default().wall();
-    let age =
-        |last: Timestamp| (last >= Timestamp::new(0)).then(|| format_duration(elapsed(last, now)));
     let heading = [
         "producer id",
         "epoch",
@@ -45,12 +44,14 @@ pub(super) async fn list(
     ];
     let mut table = Table::new(heading);
     for active in &producers {
+        let last = active.last_timestamp;
+        let age = (last >= Timestamp::new(0)).then(|| format_duration(elapsed(last, now)) + " ago");
         table.push([
             &active.producer.id,
             &active.producer.epoch,
             &active.coordinator_epoch,
             &active.last_sequence,
-            &age(active.last_timestamp).map(|age| format!("{age} ago")).unwrap_or_default(),
+            &optional(age),
             &optional(active.transaction_start),
         ]);
     }

@@ -80,18 +80,15 @@ pub struct DeleteArguments {
 
 pub fn run(command: &UserCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
-        let (done, name) = match command {
+        let (result, done, name) = match command {
             UserCommand::List(arguments) => return list(arguments, out).await,
-            UserCommand::Create(arguments) => {
-                create(arguments).await.map(|()| ("created", &arguments.name))?
+            UserCommand::Create(arguments) => (create(arguments).await, "created", &arguments.name),
+            UserCommand::SetPassword(arguments) => {
+                (set_password(arguments).await, "changed the password of", &arguments.name)
             }
-            UserCommand::SetPassword(arguments) => set_password(arguments)
-                .await
-                .map(|()| ("changed the password of", &arguments.name))?,
-            UserCommand::Delete(arguments) => {
-                delete(arguments).await.map(|()| ("deleted", &arguments.name))?
-            }
+            UserCommand::Delete(arguments) => (delete(arguments).await, "deleted", &arguments.name),
         };
+        result?;
         Ok(writeln!(out, "{done} user {}", printable(name))?)
     })
 }
@@ -162,9 +159,7 @@ impl PasswordArguments {
         if let Some(path) = &self.password_file {
             return read_secret(path).map_err(CommandError::Usage);
         }
-        let mut variables = env::variables().into_iter();
-        let found = variables.find(|(name, value)| name == PASSWORD_VARIABLE && !value.is_empty());
-        found.map(|(_, value)| value.into()).ok_or_else(|| {
+        env::variable(PASSWORD_VARIABLE).map(Secret::from).ok_or_else(|| {
             CommandError::Usage(format!("give --password-file or set {PASSWORD_VARIABLE}"))
         })
     }

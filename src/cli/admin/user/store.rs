@@ -9,7 +9,7 @@ use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, usage};
-use highwater_config::ALLOW_UNENFORCED_ACLS;
+use highwater_cli_files::stopped_node::allow_unenforced_acls;
 use highwater_env::Env;
 use highwater_kafka_client::{Cluster, CredentialChange, Route, ScramUsers};
 use highwater_metadata::records::{scram, scram_supported};
@@ -46,8 +46,7 @@ impl StoreArguments {
         let node = BrokerArguments {
             data_dir: self.data_dir.clone(),
             config: self.config.clone(),
-            // No client is served, so the ACLs need no authorizer.
-            set: vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())],
+            set: vec![allow_unenforced_acls()],
             ..BrokerArguments::default()
         };
         let env = Env::system();
@@ -64,9 +63,9 @@ impl UserStore {
     ) -> Result<ScramUsers, CommandError> {
         let image = match self {
             Self::Running(cluster) => {
-                return Ok(cluster
-                    .on(Route::Any, async |client| client.describe_users(name).await)
-                    .await?);
+                let users =
+                    cluster.on(Route::Any, async |client| client.describe_users(name).await);
+                return Ok(users.await?);
             }
             Self::Stopped(node)
                 if name.is_none() && node.directories()[0].cluster_id().is_none() =>

@@ -26,6 +26,7 @@ use self::registry::RegistryProperties;
 use self::security::SecurityFlags;
 use super::CommandError;
 use super::datetime::parse_timeout;
+use super::output::format::OutputArguments;
 use super::output::table::printable;
 
 /// The heading in `--help` of the options that secure a connection.
@@ -60,6 +61,15 @@ pub struct ConnectionArguments {
     properties: PropertyFlags,
     #[command(flatten)]
     security: SecurityFlags,
+}
+
+// The options of a command that connects to a cluster, and prints its result as text or JSON.
+#[derive(Debug, Args)]
+pub struct RequestArguments {
+    #[command(flatten)]
+    pub output: OutputArguments,
+    #[command(flatten)]
+    pub address: ConnectionArguments,
 }
 
 fn request_timeout(text: &str) -> Result<Duration, String> {
@@ -165,26 +175,22 @@ pub fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
+/// Adds advice where there is any.
 impl From<ClientError> for CommandError {
     fn from(error: ClientError) -> Self {
-        command_error(&error)
+        let text = match &error {
+            ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
+                format!("{what}: no such topic or partition")
+            }
+            _ => error.to_string(),
+        };
+        let text = printable(&text);
+        let advice = advice(&error).map(str::to_owned).or_else(|| advice_for_group_range(&text));
+        Self::Failed(match advice {
+            Some(advice) => format!("{text}\n{advice}"),
+            None => text.into_owned(),
+        })
     }
-}
-
-/// Converts a client error into a command error, adding advice where there is any.
-pub(super) fn command_error(error: &ClientError) -> CommandError {
-    let text = match error {
-        ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
-            format!("{what}: no such topic or partition")
-        }
-        _ => error.to_string(),
-    };
-    let text = printable(&text);
-    let advice = advice(error).map(str::to_owned).or_else(|| advice_for_group_range(&text));
-    CommandError::Failed(match advice {
-        Some(advice) => format!("{text}\n{advice}"),
-        None => text.into_owned(),
-    })
 }
 
 fn advice(error: &ClientError) -> Option<&'static str> {
@@ -213,38 +219,33 @@ fn advice(error: &ClientError) -> Option<&'static str> {
 
 /// Advice for the error codes that users of these commands can act on.
 fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
-    if code == ErrorCode::UnknownTopicOrPartition {
-        Some(
+    Some(match code {
+        ErrorCode::UnknownTopicOrPartition => {
             "List topics with `highwater topic list`; create one with `highwater topic create \
-             NAME`.",
-        )
-    } else if code == ErrorCode::MessageTooLarge {
-        Some("Raise the topic's max.message.bytes, or compress with --codec zstd.")
-    } else if code == ErrorCode::GroupIdNotFound {
-        Some("Check the id with `highwater group list`.")
-    } else if code == ErrorCode::TransactionalIdNotFound {
-        Some("Check the id with `highwater txn list`.")
-    } else if code == ErrorCode::NonEmptyGroup {
-        Some(
+             NAME`."
+        }
+        ErrorCode::MessageTooLarge => {
+            "Raise the topic's max.message.bytes, or compress with --codec zstd."
+        }
+        ErrorCode::GroupIdNotFound => "Check the id with `highwater group list`.",
+        ErrorCode::TransactionalIdNotFound => "Check the id with `highwater txn list`.",
+        ErrorCode::NonEmptyGroup => {
             "Stop its members first; list them with `highwater group describe GROUP --members`. A \
-             share group must also have no unwritten dead letters.",
-        )
-    } else if code == ErrorCode::InconsistentGroupProtocol {
-        Some("The group's members must be consumers that offer the range or roundrobin assignor.")
-    } else if code == ErrorCode::SaslAuthenticationFailed {
-        Some(
+             share group must also have no unwritten dead letters."
+        }
+        ErrorCode::InconsistentGroupProtocol => {
+            "The group's members must be consumers that offer the range or roundrobin assignor."
+        }
+        ErrorCode::SaslAuthenticationFailed => {
             "Check the user and the password or token. In a properties file, a backslash may \
-             begin an escape; write it as \\\\. The broker's audit log has the cause.",
-        )
-    } else if matches!(
-        code,
+             begin an escape; write it as \\\\. The broker's audit log has the cause."
+        }
         ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::GroupAuthorizationFailed
-            | ErrorCode::ClusterAuthorizationFailed
-            | ErrorCode::TransactionalIdAuthorizationFailed
-    ) {
-        Some("An administrator can find the missing ACL with `highwater acl explain`.")
-    } else {
-        None
-    }
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => {
+            "An administrator can find the missing ACL with `highwater acl explain`."
+        }
+        _ => return None,
+    })
 }

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use highwater_config::{FILE_BYTES_MAX, Property, merge_client_synonyms, parse_properties};
-use highwater_env::{Disk, FileSystem};
+use highwater_env::Disk;
 use highwater_security::Secret;
 
 use super::HEADING;
+use crate::read_input;
 
 const BOOTSTRAP: &str = "bootstrap.servers";
 
@@ -172,9 +173,8 @@ fn names_address(key: &str) -> bool {
 /// Reads a properties file, which may be a pipe.
 pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let unreadable = |reason: String| format!("cannot read {}: {reason}", path.display());
-    let bytes = Disk.read_stream(path, FILE_BYTES_MAX);
+    let bytes = read_input(&Disk, path, FILE_BYTES_MAX);
     let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
-    let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
     let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
     let mut properties = BTreeMap::new();
     for Property { key, value, line, .. } in entries {

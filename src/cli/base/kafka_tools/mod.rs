@@ -11,6 +11,7 @@ use regex::Regex;
 
 use self::failure::{Exception, Failure, to_stderr, warn};
 use self::flags::{Flag, Flags, write_help};
+use crate::whole_name_pattern;
 
 pub type Run = fn(&Flags, &mut dyn Write) -> Result<(), Failure>;
 
@@ -87,9 +88,7 @@ fn report_uncaught(exception: &Exception, _: &[String], _: &mut dyn Write) -> io
     Ok(ExitCode::FAILURE)
 }
 
-/// Compiles an expression that must match a whole topic name, like Java's `Matcher.matches`.
 pub fn topic_pattern(text: &str) -> Result<Regex, Failure> {
-    // The first check rejects `a)|(b`, which would escape the anchors.
-    let compiled = Regex::new(text).and_then(|_| Regex::new(&format!("^(?:{text})$")));
-    compiled.map_err(|_| Failure::illegal_argument(format!("{text} is an invalid regex.")))
+    whole_name_pattern(text)
+        .map_err(|_| Failure::illegal_argument(format!("{text} is an invalid regex.")))
 }

@@ -13,9 +13,9 @@ use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
 use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Route};
-use highwater_security::acl::{Acl, AclFields};
+use highwater_security::acl::{ANY, Acl, AclFields};
 
-use self::selection::{Entry, Pattern, Selection};
+use self::selection::{Entry, Pattern, Selection, select};
 use super::admin_config;
 
 pub(super) const TOOL: Tool =
@@ -49,9 +49,6 @@ const FLAGS: &[Flag] = &[
     unsupported("bootstrap-controller|zk-tls-config-file"),
 ];
 
-/// The code that matches every value of a field in a filter.
-const ANY: i8 = 1;
-
 fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     let [action] = flags.among(&["list", "add", "remove"])[..] else {
         let message = "Command must include exactly one action: --list, --add, --remove. ";
@@ -61,7 +58,7 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
         ["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"];
     flags.exclude("list", &of_changes)?;
     flags.exclude("principal", &["add", "remove"])?;
-    let selection = Selection::parse(flags)?;
+    let selection = select(flags)?;
     let config = admin_config(flags)?;
     connect::run(async {
         let cluster = &mut config.connect().await?;
@@ -80,9 +77,7 @@ async fn list(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let mut acls = Vec::new();
-    for pattern in
-        selection.resources.keys().map(Some).chain(selection.resources.is_empty().then_some(None))
-    {
+    for pattern in selection.keys().map(Some).chain(selection.is_empty().then_some(None)) {
         acls.extend(describe(cluster, pattern).await?);
     }
     if principals.is_empty() {
@@ -113,7 +108,7 @@ async fn add(
     selection: &Selection<'_>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    for (pattern, entries) in &selection.resources {
+    for (pattern, entries) in selection {
         let existing = describe(cluster, Some(pattern)).await?;
         let exists = |entry: &Entry<'_>| existing.iter().any(|acl| Entry::of(acl) == *entry);
         let (present, new): (Vec<_>, Vec<_>) = entries.iter().copied().partition(exists);
@@ -136,7 +131,7 @@ async fn remove(
     is_forced: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    for (pattern, entries) in &selection.resources {
+    for (pattern, entries) in selection {
         let what = match entries.is_empty() {
             true => "delete all ACLs for".to_owned(),
             false => format!("remove ACLs: \n {}\n from", indented(entries)),

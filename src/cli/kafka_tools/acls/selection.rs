@@ -21,9 +21,8 @@ const RESOURCE_FLAGS: [(&str, ResourceType); 5] = [
     ("user-principal", ResourceType::User),
 ];
 
-pub(super) struct Selection<'a> {
-    pub(super) resources: BTreeMap<Pattern<'a>, Vec<Entry<'a>>>,
-}
+/// The entries that are named for each resource.
+pub(super) type Selection<'a> = BTreeMap<Pattern<'a>, Vec<Entry<'a>>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pattern<'a> {
@@ -41,31 +40,29 @@ pub(super) struct Entry<'a> {
     pub(super) permission: Permission,
 }
 
-impl<'a> Selection<'a> {
-    pub(super) fn parse(flags: &'a Flags) -> Result<Self, Failure> {
-        check_roles(flags)?;
-        let mut resources = BTreeMap::new();
-        for pattern in patterns(flags)? {
-            resources.insert(pattern, entries(flags, &operations(flags, pattern.resource_type)?)?);
-        }
-        if resources.is_empty() && !flags.has("list") {
-            return Err(Failure::usage(
-                "You must provide at least one resource: --topic <topic> or --cluster or --group \
-                 <group> or --delegation-token <Delegation Token ID>",
-            ));
-        }
-        if flags.has("producer") || flags.has("consumer") {
-            // A role has no operation on the other resources, which must not select all their ACLs.
-            let has_principal = resources.values().any(|entries| !entries.is_empty());
-            resources.retain(|_, entries| !(has_principal && entries.is_empty()));
-        }
-        if flags.has("add") && resources.values().any(Vec::is_empty) {
-            return Err(Failure::usage(
-                "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
-            ));
-        }
-        Ok(Self { resources })
+pub(super) fn select(flags: &Flags) -> Result<Selection<'_>, Failure> {
+    check_roles(flags)?;
+    let mut resources = BTreeMap::new();
+    for pattern in patterns(flags)? {
+        resources.insert(pattern, entries(flags, &operations(flags, pattern.resource_type)?)?);
     }
+    if resources.is_empty() && !flags.has("list") {
+        return Err(Failure::usage(
+            "You must provide at least one resource: --topic <topic> or --cluster or --group \
+             <group> or --delegation-token <Delegation Token ID>",
+        ));
+    }
+    if flags.has("producer") || flags.has("consumer") {
+        // A role has no operation on the other resources, which must not select all their ACLs.
+        let has_principal = resources.values().any(|entries| !entries.is_empty());
+        resources.retain(|_, entries| !(has_principal && entries.is_empty()));
+    }
+    if flags.has("add") && resources.values().any(Vec::is_empty) {
+        return Err(Failure::usage(
+            "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
+        ));
+    }
+    Ok(resources)
 }
 
 fn check_roles(flags: &Flags) -> Result<(), Failure> {

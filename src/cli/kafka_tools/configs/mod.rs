@@ -142,11 +142,8 @@ fn changes(flags: &Flags) -> Result<Vec<ConfigChange>, Failure> {
     };
     let deleted = flags.values("delete-config").into_iter().flat_map(|list| list.split(','));
     let deleted = deleted.map(|name| ConfigChange::Delete(name.trim().to_owned()));
-    Ok(added
-        .into_iter()
-        .map(|(name, value)| ConfigChange::Set(name, value))
-        .chain(deleted)
-        .collect())
+    let added = added.into_iter().map(|(name, value)| ConfigChange::Set(name, value));
+    Ok(added.chain(deleted).collect())
 }
 
 /// Parses `k1=v1,k2=[v2,v3]`: a comma in square brackets belongs to the value.
@@ -237,28 +234,25 @@ async fn describe(
 
 /// The names of all entities of a kind.
 async fn existing(cluster: &mut Cluster, kind: Kind) -> Result<BTreeSet<String>, Failure> {
-    Ok(match kind {
-        Kind::Topic => cluster
-            .describe(Topics::All)
-            .await?
-            .topics
-            .into_iter()
-            .map(|topic| topic.name)
-            .collect(),
+    let mut names = BTreeSet::new();
+    match kind {
+        Kind::Topic => names.extend(
+            cluster.describe(Topics::All).await?.topics.into_iter().map(|topic| topic.name),
+        ),
         Kind::Broker | Kind::BrokerLogger => {
-            cluster.broker_ids().iter().map(i32::to_string).collect()
+            names.extend(cluster.broker_ids().iter().map(i32::to_string))
         }
-        Kind::ClientMetrics => cluster
-            .on(Route::Any, Client::client_metrics_subscriptions)
-            .await?
-            .into_iter()
-            .collect(),
+        Kind::ClientMetrics => {
+            names.extend(cluster.on(Route::Any, Client::client_metrics_subscriptions).await?)
+        }
         Kind::Group => {
-            let configured = cluster.on(Route::Any, Client::configured_groups).await?;
-            let listed = cluster.list_groups(&[], &[]).await?;
-            listed.into_iter().map(|listed| listed.group).chain(configured).collect()
+            names.extend(cluster.on(Route::Any, Client::configured_groups).await?);
+            names.extend(
+                cluster.list_groups(&[], &[]).await?.into_iter().map(|listed| listed.group),
+            );
         }
-    })
+    }
+    Ok(names)
 }
 
 /// The configs that are set on the resource itself, or all of them with `--all`.

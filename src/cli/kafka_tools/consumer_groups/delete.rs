@@ -9,7 +9,6 @@ use highwater_cli_base::kafka_tools::flags::Flags;
 use highwater_cli_base::output::table::printable;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Topics};
-use highwater_types::PartitionIndex;
 
 use super::table::{NAME, PARTITION, Table, Width, or_dash};
 use super::{reset, selected, write_error};
@@ -64,10 +63,7 @@ pub(super) async fn delete_offsets(
     for TopicScope { topic, partitions: listed } in scopes {
         let indexes = match (listed, cluster.describe(Topics::Named(&[&topic])).await) {
             (Some(listed), _) => listed,
-            (None, Ok(described)) => {
-                let all = described.topics.iter().flat_map(|topic| &topic.partitions);
-                all.map(|partition| PartitionIndex::new(partition.index)).collect()
-            }
+            (None, Ok(described)) => described.indexes(),
             (None, Err(error)) => {
                 rows.push((topic, None, Some(code(error)?)));
                 continue;

@@ -7,6 +7,7 @@ use highwater_cli_admin::group::lag;
 use highwater_cli_base::kafka_tools::client_config::ClientConfig;
 use highwater_cli_base::kafka_tools::failure::{Failure, to_stderr};
 use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::format::format_partitions;
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Cluster, CommittedOffset, Coordinated, GroupDescription, GroupMember, PartitionKey,
@@ -144,13 +145,7 @@ fn write_members(flags: &Flags, group: &GroupDescription, out: &mut dyn Write) -
 
 /// Formats partitions as `a:0,1;b:0`.
 fn assignment(partitions: &[PartitionKey]) -> String {
-    let mut sorted = partitions.to_vec();
-    sorted.sort();
-    let topics = sorted.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
-        let indexes: Vec<String> = of_topic.iter().map(|(_, index)| index.to_string()).collect();
-        format!("{}:{}", of_topic[0].0, indexes.join(","))
-    });
-    topics.collect::<Vec<_>>().join(";")
+    format_partitions(partitions).join(";")
 }
 
 fn write_state(

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use highwater_cli_base::kafka_tools::failure::Failure;
 use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::table::printable;
 use highwater_coordinator::java;
 use highwater_kafka_client::{
@@ -92,10 +93,6 @@ fn write_partition(
     // Metadata responses lack the eligible leader replicas, but a full ISR leaves none.
     let eligible = if isr.len() == replicas.len() { "" } else { "N/A" };
     write!(out, "\tTopic: {topic}\tPartition: {index}\tLeader: {leader}")?;
-    write!(out, "\tReplicas: {}\tIsr: {}", format_ids(replicas), format_ids(isr))?;
+    write!(out, "\tReplicas: {}\tIsr: {}", joined(replicas, ","), joined(isr, ","))?;
     writeln!(out, "\tElr: {eligible}\tLastKnownElr: {eligible}")
-}
-
-fn format_ids(nodes: &[i32]) -> String {
-    nodes.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }

@@ -177,7 +177,9 @@ async fn consume(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<()
     let connection = arguments.address.resolve()?;
     let mut printer = Printer::new(&arguments.format, &arguments.filter, arguments.max, out);
     #[cfg(feature = "gateway")]
-    printer.decode_with(arguments.decode.decoder(&connection)?);
+    {
+        printer.decoder = arguments.decode.decoder(&connection)?;
+    }
     let mut cluster = connection.cluster().await?;
     let mut ranges = Vec::new();
     for topic in &arguments.topics {

@@ -20,7 +20,7 @@ pub(super) struct Printer<'a> {
     out: &'a mut dyn Write,
     progress: Progress,
     #[cfg(feature = "gateway")]
-    decoder: Option<RecordDecoder>,
+    pub decoder: Option<RecordDecoder>,
 }
 
 impl<'a> Printer<'a> {
@@ -39,11 +39,6 @@ impl<'a> Printer<'a> {
             #[cfg(feature = "gateway")]
             decoder: None,
         }
-    }
-
-    #[cfg(feature = "gateway")]
-    pub fn decode_with(&mut self, decoder: Option<RecordDecoder>) {
-        self.decoder = decoder;
     }
 
     pub fn wants_more(&self) -> bool {

@@ -184,12 +184,10 @@ impl Access for ClusterAccess {
 
     async fn target(&mut self, topic: &str) -> Result<Target, CommandError> {
         let partitions = self.partitions(topic).await?.len();
-        let configs = match self.cluster.describe_configs(ConfigResource::Topic(topic)).await {
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
-            configs => configs?,
+        let is_compacted = match self.cluster.config_values(ConfigResource::Topic(topic)).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+            configs => configs?.get("cleanup.policy").map(|policy| policy.contains("compact")),
         };
-        let policy = configs.into_iter().find(|entry| entry.name == "cleanup.policy");
-        let is_compacted = policy.and_then(|entry| Some(entry.value?.contains("compact")));
         Ok(Target { partitions, is_compacted })
     }
 

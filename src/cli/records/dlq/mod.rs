@@ -12,6 +12,7 @@ use highwater_broker::redrive::{Cause, DeadLetterTopic, Filter};
 use highwater_broker::topics::Mode;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::output::progress::note;
 use highwater_config::share::{DEAD_LETTER_TOPIC, dead_letter_topic, own_dead_letter_topic};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, Topics};
@@ -82,9 +83,8 @@ pub(super) async fn topic_of(
     cluster: &mut Cluster,
     group: &str,
 ) -> Result<Option<String>, CommandError> {
-    let configs = cluster.describe_configs(ConfigResource::Group(group)).await?;
-    let entry = configs.into_iter().find(|entry| entry.name == DEAD_LETTER_TOPIC);
-    Ok(entry.and_then(|entry| dead_letter_topic(group, &entry.value?)))
+    let configs = cluster.config_values(ConfigResource::Group(group)).await?;
+    Ok(configs.get(DEAD_LETTER_TOPIC).and_then(|name| dead_letter_topic(group, name)))
 }
 
 /// Returns `None` if the topic does not exist.
@@ -135,7 +135,7 @@ pub async fn warn_if_topic_is_missing(cluster: &mut Cluster, group: &str) {
         && topic != own_dead_letter_topic(group)
         && let Ok(None) = topic_id(cluster, &topic).await
     {
-        highwater_cli_base::output::progress::note(&format!("warning: {}", missing_topic(&topic)));
+        note(&format!("warning: {}", missing_topic(&topic)));
     }
 }
 

@@ -52,10 +52,8 @@ impl Conversion {
         if self.has_formats {
             objects.extend(lines.drain(..).map(|line| {
                 let key = line.key.map(Vec::from);
-                (
-                    line.number,
-                    JsonRecord { key, value: line.value.map(Vec::from), ..JsonRecord::default() },
-                )
+                let value = line.value.map(Vec::from);
+                (line.number, JsonRecord { key, value, ..JsonRecord::default() })
             }));
         }
         for index in 0..objects.len() {

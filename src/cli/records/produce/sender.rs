@@ -10,8 +10,7 @@ use highwater_config::DELIVERY_MODE;
 use highwater_env::{Clock, Random, SystemClock, SystemRandom};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    ClientError, Cluster, ClusterDescription, ConfigEntry, ConfigResource, Producer, Sequence,
-    Topics,
+    ClientError, Cluster, ClusterDescription, ConfigResource, Producer, Sequence, Topics,
 };
 use highwater_log::{SCHEDULE_ID, partition_of};
 use highwater_records::batch::HEADER_LEN;
@@ -78,17 +77,13 @@ pub(crate) struct Sender<'a> {
 async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceArguments) {
     let topic = arguments.topic.as_str();
     if arguments.headers.iter().any(|(name, _)| name.starts_with("x-deliver-"))
-        && let Ok(configs) = cluster.describe_configs(ConfigResource::Topic(topic)).await
-        && !configs.iter().any(is_schedule_mode)
+        && let Ok(configs) = cluster.config_values(ConfigResource::Topic(topic)).await
+        && configs.get(DELIVERY_MODE).is_none_or(|mode| mode != "schedule")
     {
         note(&format!(
             "warning: {topic} is not a schedule topic, so x-deliver-* headers have no effect"
         ));
     }
-}
-
-fn is_schedule_mode(entry: &ConfigEntry) -> bool {
-    entry.name == DELIVERY_MODE && entry.value.as_deref() == Some("schedule")
 }
 
 impl<'a> Sender<'a> {
@@ -303,14 +298,13 @@ async fn key_placement(
     topic: &str,
     partitions: &[PartitionIndex],
 ) -> Result<KeyPlacement, CommandError> {
-    let configs = match cluster.describe_configs(ConfigResource::Topic(topic)).await {
+    let configs = match cluster.config_values(ConfigResource::Topic(topic)).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             return Ok(KeyPlacement::Unknown);
         }
         configs => configs?,
     };
-    let policy = configs.into_iter().find(|entry| entry.name == "cleanup.policy");
-    if !policy.and_then(|entry| entry.value).is_some_and(|policy| policy.contains("compact")) {
+    if !configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
         return Ok(KeyPlacement::Java);
     }
     // A producer need not have the right to read.

@@ -10,9 +10,9 @@ use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{Acks, Producer};
 use highwater_log::schedule::headers::SCHEDULE_OFFSET;
 use highwater_log::{ScheduleSelection, ScheduleState, Scheduled};
-use highwater_records::builder::{BatchBuilder, BatchTemplate};
 
 use super::RecordArguments;
+use crate::produce::{CodecName, new_batch};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("record").args(["id", "offset"]).required(true)))]
@@ -59,13 +59,7 @@ async fn send_cancellation(
     producer: &mut Producer,
     record: &Scheduled,
 ) -> Result<(), CommandError> {
-    let mut template = BatchTemplate::default();
-    if let Some(sequence) = producer.sequence(record.partition) {
-        template.producer_id = sequence.producer.id;
-        template.producer_epoch = sequence.producer.epoch;
-        template.base_sequence = sequence.base_sequence;
-    }
-    let mut batch = BatchBuilder::new(template);
+    let mut batch = new_batch(CodecName::None, producer.sequence(record.partition));
     let offset = record.offset.to_string();
     let header = (SCHEDULE_OFFSET.as_bytes(), Some(offset.as_bytes()));
     batch.append_with_headers(SystemClock::default().wall(), None, None, [header]);

@@ -1,11 +1,14 @@
 //! Finds out what has become of the records of a schedule partition, by consuming it.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use highwater_cli_base::CommandError;
-use highwater_kafka_client::{Cluster, FetchFrom, OffsetAt};
-use highwater_log::{Isolation, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled};
+use highwater_kafka_client::{Cluster, FetchFrom};
+use highwater_log::{ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled};
 use highwater_types::PartitionIndex;
+
+use crate::consume::consumer::RangeReader;
 
 const FETCH_BYTES: i32 = 4 << 20;
 
@@ -18,10 +21,8 @@ pub(crate) async fn scheduled_records(
     selection: ScheduleSelection,
     id: Option<&str>,
 ) -> Result<Vec<Scheduled>, CommandError> {
-    let isolation = Isolation::ReadUncommitted;
-    let start =
-        cluster.offsets(topic, &[partition], OffsetAt::Earliest, isolation).await?[&partition];
-    let end = cluster.offsets(topic, &[partition], OffsetAt::Latest, isolation).await?[&partition];
+    let RangeReader { remaining: Range { start, end }, isolation, .. } =
+        RangeReader::open(cluster, topic, partition).await?;
     let window = ScheduleWindow { id: id.map(Into::into), ..ScheduleWindow::default() };
     let mut history = ScheduleHistory::new(partition, start, selection).within(window);
     while history.next_offset() < end {

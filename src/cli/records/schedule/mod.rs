@@ -73,9 +73,8 @@ pub(super) async fn schedule_settings(
     cluster: &mut Cluster,
     topic: &str,
 ) -> Result<Option<ScheduleSettings>, CommandError> {
-    let configs = cluster.describe_configs(ConfigResource::Topic(topic)).await?;
-    let values = configs.into_iter().filter_map(|entry| Some((entry.name, entry.value?)));
-    Ok(Delivery::of(&values.collect()).schedule().cloned())
+    let configs = cluster.config_values(ConfigResource::Topic(topic)).await?;
+    Ok(Delivery::of(&configs).schedule().cloned())
 }
 
 impl RecordArguments {

@@ -60,11 +60,10 @@ impl RegistryArguments {
     pub fn client(&self, to: &Connection) -> Result<RegistryClient, CommandError> {
         let security = Arc::clone(&to.options.security);
         let timeout = to.options.timeout;
-        let variable = env::variables().into_iter().find(|(name, _)| name == URL_VARIABLE);
         let given = self.registry.clone().or(to.registry.url.clone());
         let cluster = given.is_none().then(|| to.clone());
         let url = given
-            .or(variable.map(|(_, url)| url).filter(|url| !url.is_empty()))
+            .or(env::variable(URL_VARIABLE))
             .unwrap_or_else(|| default_url(&to.options.bootstrap, &security));
         let usage = |cause: &str| CommandError::Usage(format!("invalid registry URL: {cause}"));
         let tls = security.tls.as_ref().map(|tls| Arc::clone(&tls.config));
@@ -112,10 +111,7 @@ impl RegistryClient {
         let (status, body) = self.send(method, path, body).await?;
         let body: Value = serde_json::from_slice(&body)
             .map_err(|_| self.failure(&format!("the response with status {status} is not JSON")))?;
-        if status == 200 {
-            return Ok(Ok(body));
-        }
-        Ok(Err(Refusal::of(status, &body)))
+        Ok(if status == 200 { Ok(body) } else { Err(Refusal::of(status, &body)) })
     }
 
     /// The registry of another cluster has other schemas under the same ids. One without the route
@@ -158,7 +154,7 @@ impl RegistryClient {
         let body = body.map(Value::to_string);
         let login = authorization.as_ref();
         let call = self.endpoint.call_api(method, path, login, body, RESPONSE_BYTES_MAX);
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+        let clock: &dyn Clock = &SystemClock::default();
         let called = clock.timeout(self.timeout, call).await;
         let called = called.map_err(|_| self.failure("timed out"))?;
         called.map_err(|error| self.failure(&error.to_string()))

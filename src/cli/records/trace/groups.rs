@@ -5,13 +5,13 @@ use highwater_cli_base::CommandError;
 use highwater_coordinator::share_state::{DeliveryState, StateBatch};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, Topics};
-use highwater_types::{Offset, PartitionIndex, TopicId};
+use highwater_types::{Offset, TopicId};
 
 use super::share_state;
 use crate::consume::consumer::RangeReader;
 use crate::dlq::topic_of;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InGroup {
     pub group: String,
     /// `share` or `consumer`.
@@ -49,20 +49,11 @@ async fn in_consumer_group(
     group: String,
     at: &Location,
 ) -> Result<Option<InGroup>, CommandError> {
-    let mut committed = cluster.committed(&group).await?.into_iter();
-    Ok(committed
-        .find(|committed| committed.topic == at.topic && committed.partition == at.partition)
-        .map(|committed| {
-            let state = if at.offset < committed.offset { "committed" } else { "not committed" };
-            InGroup {
-                group,
-                kind: "consumer",
-                state,
-                delivery_count: None,
-                dead_letter: None,
-                reason: None,
-            }
-        }))
+    let committed = cluster.committed(&group).await?;
+    let found = committed.iter().find(|one| one.topic == at.topic && one.partition == at.partition);
+    let Some(found) = found else { return Ok(None) };
+    let state = if at.offset < found.offset { "committed" } else { "not committed" };
+    Ok(Some(InGroup { group, kind: "consumer", state, ..InGroup::default() }))
 }
 
 /// `stored` is `None` if the share state cannot be read, and `Some(None)` if it has never covered
@@ -124,9 +115,8 @@ async fn find_dead_letter(
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(None),
         described => described?,
     };
-    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
     let mut found = None;
-    for partition in partitions.map(|partition| PartitionIndex::new(partition.index)) {
+    for partition in described.indexes() {
         let mut reader = RangeReader::open(cluster, &topic, partition).await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let mut letters = fetched.records.into_iter().filter_map(Letter::parse);

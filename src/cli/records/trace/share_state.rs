@@ -11,7 +11,7 @@ use highwater_coordinator::share_state::records::{ShareRecord, decode};
 use highwater_coordinator::share_state::{StateBatch, StoredStates};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, Topics};
-use highwater_types::{PartitionIndex, TopicId};
+use highwater_types::TopicId;
 
 use crate::consume::consumer::RangeReader;
 
@@ -36,19 +36,17 @@ pub(super) async fn read(
     };
     let mut states = StoredStates::default();
     let mut last = LastBatches::new();
-    for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
-        let mut reader =
-            RangeReader::open(cluster, SHARE_GROUP_STATE, PartitionIndex::new(partition.index))
-                .await?;
+    for partition in described.indexes() {
+        let mut reader = RangeReader::open(cluster, SHARE_GROUP_STATE, partition).await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let records = fetched.records.iter();
             let records = records
                 .filter_map(|record| decode(record.key.as_ref()?, record.value.as_deref()).ok()?);
-            records
-                .filter(|record| {
-                    (record.key().topic_id, record.key().partition) == (topic_id, at.partition)
-                })
-                .for_each(|record| observe(&record, at, &mut states, &mut last));
+            for record in records {
+                if record.key().topic_id == topic_id && record.key().partition == at.partition {
+                    observe(&record, at, &mut states, &mut last);
+                }
+            }
         }
     }
     Ok(Some(last))

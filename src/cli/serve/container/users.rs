@@ -73,9 +73,7 @@ impl BitnamiUsers {
             jaas_file.iter().any(|path| has_server_section(Path::new(path), &listener.name))
         };
         for listener in listeners.into_iter().filter(|listener| !is_in_file(listener)) {
-            let inter_broker =
-                self.inter_broker.iter().filter(|_| is_inter_broker(layers, listener));
-            let users = Vec::from_iter(self.clients.iter().chain(inter_broker));
+            let users = self.users(is_inter_broker(layers, listener));
             if !users.is_empty() {
                 let name = listener.name.replace('_', "__");
                 let setting = format!("LISTENER_NAME_{name}_PLAIN_SASL_JAAS_CONFIG");
@@ -89,11 +87,18 @@ impl BitnamiUsers {
     /// brokers would log in with SCRAM.
     fn scram_users(&self, layers: Layers<'_>, random: &dyn Random) -> String {
         let mechanism = layers.text("sasl.mechanism.inter.broker.protocol").unwrap_or_default();
-        let inter_broker = self.inter_broker.iter().filter(|_| mechanism.starts_with("SCRAM"));
         let write = |User { name, password }: &User| {
             write_user(name, &password.clone().into(), &ScramMechanism::ALL, random)
         };
-        self.clients.iter().chain(inter_broker).map(write).collect()
+        self.users(mechanism.starts_with("SCRAM")).into_iter().map(write).collect()
+    }
+
+    fn users(&self, with_inter_broker: bool) -> Vec<&User> {
+        let mut users = Vec::from_iter(&self.clients);
+        if with_inter_broker {
+            users.extend(&self.inter_broker);
+        }
+        users
     }
 }
 

@@ -58,7 +58,6 @@ pub(crate) struct GroupOptions {
     pub subscription: Subscription,
     /// Where to start in a partition that has no committed offset within its log.
     pub start: StartPosition,
-    /// Whether to commit offsets.
     pub commits: bool,
     /// Whether to stop at the end offsets that the partitions had when they were assigned.
     pub stops_at_end: bool,

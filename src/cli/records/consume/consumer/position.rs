@@ -15,7 +15,6 @@ pub enum StartPosition {
     Beginning,
     /// The current end, so that only new records are read.
     End,
-    /// An absolute offset.
     Offset(i64),
     /// This many offsets before the end.
     Last(i64),

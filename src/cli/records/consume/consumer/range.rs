@@ -14,7 +14,6 @@ use super::decode::{DecodedFetch, decode};
 
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// The offset range to read from a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct OffsetRange {
     pub partition: PartitionIndex,
@@ -34,8 +33,7 @@ pub fn select_partitions(
     topic: &str,
     requested: &[i32],
 ) -> Result<Vec<PartitionIndex>, CommandError> {
-    let existing: Vec<i32> =
-        described.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
+    let existing: Vec<i32> = described.partitions().map(|partition| partition.index).collect();
     if let Some(unknown) = requested.iter().find(|index| !existing.contains(index)) {
         let count = format_count(existing.len() as u64, "partition");
         return Err(CommandError::Usage(format!(

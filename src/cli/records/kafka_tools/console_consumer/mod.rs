@@ -214,9 +214,8 @@ async fn timestamp_type(
     if let Some(known) = known.get(topic) {
         return known.clone();
     }
-    let configs = cluster.describe_configs(ConfigResource::Topic(topic)).await.unwrap_or_default();
-    let config = configs.into_iter().find(|config| config.name == "message.timestamp.type");
-    let found = config.and_then(|config| config.value).unwrap_or_else(|| "CreateTime".to_owned());
+    let mut configs = cluster.config_values(ConfigResource::Topic(topic)).await.unwrap_or_default();
+    let found = configs.remove("message.timestamp.type").unwrap_or_else(|| "CreateTime".to_owned());
     known.entry(topic.to_owned()).or_insert(found).clone()
 }
 

@@ -52,7 +52,11 @@ impl Options {
         let options = Self {
             config: ClientConfig::take(flags, &mut properties, "console-consumer")?,
             selection,
-            topic_to_create: flags.value("topic")?.filter(|_| may_create).map(str::to_owned),
+            topic_to_create: if may_create {
+                flags.value("topic")?.map(str::to_owned)
+            } else {
+                None
+            },
             isolation: properties.take_choice("isolation.level", &LEVELS)?,
             max_messages: limit("max-messages")?.map_or(usize::MAX, |count| count as usize),
             idle_timeout: limit("timeout-ms")?.map(|millis| Duration::from_millis(millis.into())),
