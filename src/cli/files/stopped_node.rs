@@ -8,6 +8,7 @@ use clap::Args;
 use highwater_app::{Preflight, StartError};
 use highwater_broker::StoredLog;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::{CommandError, usage};
 use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, Loaded};
 use highwater_env::{Env, FileSystem, Overlay};
@@ -37,14 +38,13 @@ impl NodeArguments {
         let exists = |path: &PathBuf| files.stat(path).is_ok_and(|stat| stat.is_some());
         let mut set = self.set.clone();
         if self.specified_directories().next().is_some() {
-            let text = |path: &PathBuf| path.to_string_lossy().into_owned();
             let metadata =
                 self.specified_directories().find(|path| exists(&path.join(METADATA_DIRECTORY)));
-            set.push((
-                "log.dirs".to_owned(),
-                self.specified_directories().map(text).collect::<Vec<_>>().join(","),
-            ));
-            set.extend(metadata.map(|path| ("metadata.log.dir".to_owned(), text(path))));
+            let directories = self.specified_directories().map(|path| path.display());
+            set.push(("log.dirs".to_owned(), joined(directories, ",")));
+            set.extend(
+                metadata.map(|path| ("metadata.log.dir".to_owned(), path.display().to_string())),
+            );
         }
         let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(usage)?;

@@ -17,7 +17,6 @@ use super::manifest::{self, Manifest, Member};
 use super::plan::Contents;
 use super::shared_volume::SharedVolume;
 
-/// An archive that is being written.
 pub(super) struct ArchiveWriter<'a> {
     tar: Builder<FrameWriter<'a>>,
     synced: u64,
@@ -78,7 +77,6 @@ impl<'a> ArchiveWriter<'a> {
         Ok(Member { path: path.to_owned(), bytes, crc })
     }
 
-    /// The number of bytes written since the last sync.
     pub fn unsynced(&self) -> u64 {
         self.position() - self.synced
     }

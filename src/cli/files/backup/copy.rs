@@ -52,16 +52,13 @@ pub(super) fn copy(
             };
             let mut member = Member::absent(&path);
             if let Some(opened) = opened {
-                let mut check = segment_check(&source, opened.bytes());
-                let added = destination.archive.append_member(
-                    &path,
-                    &opened,
-                    manifest.snapshot_time,
-                    |bytes| {
-                        progress.add_bytes(bytes.len() as u64);
-                        check.iter_mut().for_each(|check| check.feed(bytes));
-                    },
-                );
+                let mut check =
+                    source.segment().map(|(_, base)| SegmentCheck::new(base, opened.bytes()));
+                let time = manifest.snapshot_time;
+                let added = destination.archive.append_member(&path, &opened, time, |bytes| {
+                    progress.add_bytes(bytes.len() as u64);
+                    check.iter_mut().for_each(|check| check.feed(bytes));
+                });
                 member = added.map_err(BackupError::at(destination.name))?;
                 manifest.problems.extend(finish_check(&source, check));
             }
@@ -75,10 +72,6 @@ pub(super) fn copy(
     manifest.cleaner_offsets = Some(log_dirs.cleaner_offsets(files)?);
     destination.archive.finish(&manifest).map_err(BackupError::at(destination.name))?;
     Ok(manifest)
-}
-
-fn segment_check(source: &Source, bytes: u64) -> Option<SegmentCheck> {
-    source.segment().map(|(_, base)| SegmentCheck::new(base, bytes))
 }
 
 fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> {

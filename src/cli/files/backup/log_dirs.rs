@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::journal::{RegisteredDirectory, find_moved_logs};
+use highwater_cli_base::output::format::joined;
 use highwater_env::{EntryKind, FileSystem, LockError};
 use highwater_log::StoredJournal;
 use highwater_log::compaction::unfinished_round_end;
@@ -50,11 +51,10 @@ impl LogDirs {
             }
         }
         let metadata = metadata.ok_or_else(|| {
-            let named: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
             BackupError::Refused(format!(
                 "{METADATA_DIRECTORY} was not found in {}; add the metadata log directory with \
                  another --data-dir",
-                named.join(", ")
+                joined(paths.iter().map(|path| path.display()), ", ")
             ))
         })?;
         Ok(Self { paths, identities, metadata_index: metadata })
@@ -65,7 +65,6 @@ impl LogDirs {
         &self.identities[self.metadata_index]
     }
 
-    /// The directory of the metadata log.
     pub fn metadata_path(&self) -> PathBuf {
         self.paths[self.metadata_index].join(METADATA_DIRECTORY)
     }

@@ -23,7 +23,6 @@ use std::collections::BTreeMap;
 use highwater_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
-/// The path of the manifest in the archive.
 pub(crate) const FILE_NAME: &str = "highwater-backup.json";
 
 const FORMAT: &str = "highwater-backup";
@@ -53,14 +52,13 @@ impl Member {
         json!([self.path, self.bytes, self.crc])
     }
 
-    pub fn from_json(value: &Value) -> Option<Self> {
+    fn from_json(value: &Value) -> Option<Self> {
         let [path, bytes, crc] = value.as_array()?.as_slice() else { return None };
         let crc = u32::try_from(crc.as_u64()?).ok()?;
         Some(Self { path: path.as_str()?.to_owned(), bytes: bytes.as_u64()?, crc })
     }
 }
 
-/// The description of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub cluster_id: String,
@@ -134,15 +132,15 @@ impl Manifest {
                     Value::Null => BTreeMap::new(),
                     synced => offsets_from_json(synced)?,
                 },
-                members: json["members"]
-                    .as_array()?
-                    .iter()
-                    .map(Member::from_json)
-                    .collect::<Option<_>>()?,
+                members: members_from_json(&json["members"])?,
             })
         };
         read().ok_or_else(|| "a field is missing or malformed".to_owned())
     }
+}
+
+pub(super) fn members_from_json(json: &Value) -> Option<Vec<Member>> {
+    json.as_array()?.iter().map(Member::from_json).collect()
 }
 
 /// The strings in a JSON array; empty for any other value.

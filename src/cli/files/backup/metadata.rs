@@ -33,7 +33,6 @@ pub(super) struct MetadataFile {
     pub bytes: u64,
 }
 
-/// Loads the current metadata log.
 pub(super) fn load(files: &dyn FileSystem, log_dirs: &LogDirs) -> Result<LoadedLog, AttemptError> {
     let path = log_dirs.metadata_path();
     let before = names(files, &path)?;

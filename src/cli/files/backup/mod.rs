@@ -39,12 +39,12 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_base::datetime::{format_timestamp, parse_duration, parse_timeout};
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
-use highwater_config::ALLOW_UNENFORCED_ACLS;
 use highwater_env::{DiskSpace, Env, FileSystem, raise_descriptor_limit};
-use snapshot::Snapshotter;
 
 use self::archive::ArchiveWriter;
 use self::copy::{Destination, copy};
@@ -54,6 +54,8 @@ use self::plan::Plan;
 use self::remote::RemoteSegments;
 use self::resume::ProgressFile;
 use self::shared_volume::SharedVolume;
+use self::snapshot::Snapshotter;
+use crate::stopped_node::allow_unenforced_acls;
 
 /// The archive name that means standard output or standard input.
 const STANDARD_STREAM: &str = "-";
@@ -61,7 +63,6 @@ const STANDARD_STREAM: &str = "-";
 /// The maximum number of partitions or problems listed in one message.
 const LISTED_MAX: usize = 20;
 
-/// The size of the copy buffer.
 const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, Args)]
@@ -104,7 +105,7 @@ pub struct BackupArguments {
         visible_alias = "patience",
         value_name = "DURATION",
         default_value = "30s",
-        value_parser = highwater_cli_base::datetime::parse_timeout
+        value_parser = parse_timeout
     )]
     snapshot_timeout: Duration,
     /// Discard an interrupted backup and start over
@@ -130,15 +131,13 @@ pub struct BackupArguments {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    let interval = highwater_cli_base::datetime::parse_duration(text)?;
+    let interval = parse_duration(text)?;
     if interval < Duration::from_secs(1) {
-        Err("expected at least 1s".to_owned())
-    } else {
-        Ok(interval)
+        return Err("expected at least 1s".to_owned());
     }
+    Ok(interval)
 }
 
-/// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
     /// The directories or the archive path cannot be used.
@@ -179,6 +178,24 @@ impl BackupError {
 impl From<BackupError> for CommandError {
     fn from(error: BackupError) -> Self {
         Self::Failed(error.to_string())
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RestoreError {
+    /// The target directories cannot be used, or the archive lacks data from the restore point.
+    #[error("{0}")]
+    Refused(String),
+    /// The archive is corrupt or truncated.
+    #[error("{}: {reason}", .path.display())]
+    Damaged { path: PathBuf, reason: String },
+    #[error("{}: {source}", .path.display())]
+    Io { path: PathBuf, source: io::Error },
+}
+
+impl RestoreError {
+    fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
+        move |source| Self::Io { path: path.to_owned(), source }
     }
 }
 
@@ -230,7 +247,7 @@ fn summary(manifest: &Manifest) -> String {
         "{} partitions, {} files, {bytes} bytes, as of {}{problems}",
         manifest.partitions,
         manifest.members.len(),
-        highwater_cli_base::datetime::format_timestamp(manifest.snapshot_time)
+        format_timestamp(manifest.snapshot_time)
     )
 }
 
@@ -326,13 +343,11 @@ fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Pl
     let capture =
         snapshot::with_retries(env, timeout, || capture::capture(env, log_dirs, &mut snapshotter))?;
     if !capture.missing.is_empty() && !arguments.incomplete {
-        let names: Vec<&str> =
-            capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
         return Err(BackupError::Refused(format!(
             "the directory of {} is missing, empty, a dangling symbolic link or of another topic: {}\n\
              Restore the directory, or use --incomplete to back up the other partitions",
             format_count(capture.missing.len() as u64, "partition"),
-            names.join(", ")
+            joined(capture.missing.iter().take(LISTED_MAX), ", ")
         )));
     }
     Plan::new(log_dirs, &capture)
@@ -342,8 +357,7 @@ impl BackupArguments {
     /// Takes the log directories and their floor from the configuration file, which may be a pipe.
     fn resolve(&self, files: &dyn FileSystem) -> Result<Self, BackupError> {
         let Some(config) = &self.config else { return Ok(self.clone()) };
-        // A backup serves no clients, so a configured authorizer is not a reason to fail.
-        let set = vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())];
+        let set = vec![allow_unenforced_acls()];
         let arguments = BrokerArguments { config: Some(config.clone()), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| BackupError::Refused(e.to_string()))?;
         let floor_bytes = Some(loaded.settings.disk_floor_bytes());

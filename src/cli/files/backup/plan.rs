@@ -13,8 +13,7 @@ use highwater_log::moving::PARTITION_METADATA;
 use highwater_log::schedule::CHECKPOINT_FILE;
 use highwater_log::topic_id_in;
 use highwater_records::format::partition_metadata;
-use highwater_storage::checksum;
-use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
+use highwater_storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, checksum};
 use highwater_types::{Offset, TopicId};
 
 use super::BackupError;
@@ -87,11 +86,8 @@ impl Plan {
         let mut sources = metadata(log_dirs, capture)?;
         for (root, bytes) in capture.log_start_checkpoints.iter().enumerate() {
             let path = Checkpoint::LogStart.file_name().to_owned();
-            sources.extend(bytes.clone().map(|captured| Source {
-                root,
-                path,
-                origin: Origin::Captured(captured),
-            }));
+            let origin = bytes.clone().map(Origin::Captured);
+            sources.extend(origin.map(|origin| Source { root, path, origin }));
         }
         for log in &capture.logs {
             let path = log_dirs.paths[log.root].join(&log.name);
@@ -135,6 +131,10 @@ fn known_bytes(source: &Source) -> u64 {
 }
 
 impl Source {
+    fn new(root: usize, directory: &str, name: &str, origin: Origin) -> Self {
+        Self { root, path: format!("{directory}/{name}"), origin }
+    }
+
     /// Returns `None` for a small file that no longer exists and for a segment deleted by
     /// retention.
     pub fn open(
@@ -231,17 +231,12 @@ fn read_small_file(
 fn metadata(log_dirs: &LogDirs, capture: &Capture) -> Result<Vec<Source>, BackupError> {
     let root = log_dirs.metadata_index;
     let directory = log_dirs.metadata_path();
-    let source = |name: &str, from| Source {
-        root,
-        path: format!("{METADATA_DIRECTORY}/{name}"),
-        origin: from,
-    };
     let mut sources = Vec::new();
     for file in &capture.metadata {
         let prefix = Prefix::new(&file.file, file.bytes).map_err(BackupError::at(&directory))?;
-        sources.push(source(&file.name, Origin::Prefix(prefix)));
+        sources.push(Source::new(root, METADATA_DIRECTORY, &file.name, Origin::Prefix(prefix)));
     }
-    sources.push(source("quorum-state", Origin::SmallFile(None)));
+    sources.push(Source::new(root, METADATA_DIRECTORY, "quorum-state", Origin::SmallFile(None)));
     Ok(sources)
 }
 
@@ -259,20 +254,17 @@ fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
             }
             topic_id => Origin::SmallFile(topic_id),
         };
-        Source { root: log.root, path: format!("{}/{name}", log.name), origin: from }
+        Source::new(log.root, &log.name, name, from)
     })
 }
 
 fn schedule_index(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     let Some(index) = capture.schedule_indexes.get(&log.name) else { return Ok(Vec::new()) };
-    let source = |name: &str, origin| Source {
-        root: log.root,
-        path: format!("{}/{name}", log.name),
-        origin,
-    };
-    let mut sources = vec![source(CHECKPOINT_FILE, Origin::Captured(index.checkpoint.clone()))];
+    let checkpoint = Origin::Captured(index.checkpoint.clone());
+    let mut sources = vec![Source::new(log.root, &log.name, CHECKPOINT_FILE, checkpoint)];
     for (name, file) in &index.runs {
-        sources.push(source(name, Origin::Prefix(Prefix::new(file, file.bytes())?)));
+        let run = Origin::Prefix(Prefix::new(file, file.bytes())?);
+        sources.push(Source::new(log.root, &log.name, name, run));
     }
     Ok(sources)
 }

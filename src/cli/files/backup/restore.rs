@@ -12,6 +12,7 @@ use std::sync::Arc;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::{format_timestamp, parse_timestamp};
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::output::table::printable;
 use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
@@ -24,10 +25,12 @@ use zstd::stream::read::Decoder;
 
 use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compaction};
 use super::manifest::{self, Manifest, Member};
-use super::rewind::{RestorePoint, RewindError, RewindSummary, metadata_directory, rewind};
+use super::rewind::{RestorePoint, RewindSummary, metadata_directory, rewind};
 use super::selection::select;
 use super::tar_reader::next_member;
-use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
+use super::{
+    CHUNK_BYTES, RestoreError, STANDARD_STREAM, summary, warn_about_problems, with_suffix,
+};
 
 /// The file that marks an unfinished restore and identifies its archive.
 const MARKER: &str = "highwater-restore.json";
@@ -76,34 +79,6 @@ pub struct RestoreArguments {
     check: bool,
 }
 
-/// Why a restore failed.
-#[derive(Debug, thiserror::Error)]
-enum RestoreError {
-    /// The target directories or the requested point in time cannot be used.
-    #[error("{0}")]
-    Refused(String),
-    /// The archive is corrupt or truncated.
-    #[error("{}: {reason}", .path.display())]
-    Damaged { path: PathBuf, reason: String },
-    #[error("{}: {source}", .path.display())]
-    Io { path: PathBuf, source: io::Error },
-}
-
-impl RestoreError {
-    fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
-        move |source| Self::Io { path: path.to_owned(), source }
-    }
-}
-
-impl From<RewindError> for RestoreError {
-    fn from(error: RewindError) -> Self {
-        match error {
-            RewindError::Refused(text) => Self::Refused(text),
-            RewindError::Io { path, source } => Self::Io { path, source },
-        }
-    }
-}
-
 pub fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     if arguments.archive == Path::new(STANDARD_STREAM) {
         let text = "cannot restore from standard input; save the archive to a file first";
@@ -116,10 +91,9 @@ pub fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(), Comm
     let (manifest, rewound) =
         restore(&env, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
     warn_about_problems(&manifest);
-    let places: Vec<String> =
-        arguments.data_dir.iter().map(|path| path.display().to_string()).collect();
+    let places = joined(arguments.data_dir.iter().map(|path| path.display()), ", ");
     let destination =
-        if arguments.check { arguments.archive.display().to_string() } else { places.join(", ") };
+        if arguments.check { arguments.archive.display().to_string() } else { places };
     writeln!(out, "{destination}: {}, node.id={}", summary(&manifest), manifest.node_id)?;
     if let Some((at, rewound)) = arguments.at.zip(rewound) {
         write_rewind_summary(at, &rewound, out)?;
@@ -155,8 +129,11 @@ fn write_rewind_summary(
         rewound.truncated_logs.len()
     )?;
     if !rewound.topics.is_empty() {
-        let topics: Vec<&str> = rewound.topics.iter().map(String::as_str).collect();
-        writeln!(out, "discarded topics or partitions created later: {}", topics.join(", "))?;
+        writeln!(
+            out,
+            "discarded topics or partitions created later: {}",
+            joined(&rewound.topics, ", ")
+        )?;
     }
     for line in &rewound.access_changes {
         writeln!(out, "{}", printable(line))?;
@@ -273,12 +250,7 @@ fn claim(
              directory",
             directory.display()
         ))),
-        None if files
-            .list(directory)
-            .map_err(failed())?
-            .iter()
-            .all(|e| e.name == LOST_AND_FOUND) =>
-        {
+        None if is_empty(files, directory).map_err(failed())? => {
             write_atomically(files, &path, &mark).map_err(failed())
         }
         None => Err(RestoreError::Refused(format!(
@@ -286,6 +258,10 @@ fn claim(
             directory.display()
         ))),
     }
+}
+
+fn is_empty(files: &dyn FileSystem, directory: &Path) -> io::Result<bool> {
+    Ok(files.list(directory)?.iter().all(|entry| entry.name == LOST_AND_FOUND))
 }
 
 fn marker(file: &dyn File) -> io::Result<Vec<u8>> {
@@ -349,30 +325,18 @@ fn unpack_members(
     let mut unpacked = Unpacked::default();
     let mut entries = tar.entries().map_err(corrupt)?.raw(true);
     while let Some((path, mut entry)) = next_member(&mut entries).map_err(corrupt)? {
-        if unpacked.manifest.is_some() {
-            return Err(damaged(
-                archive,
-                format!("unexpected file {} in the archive", path.display()),
-            ));
-        }
-        let Some((root, relative_path)) = split(&path) else {
-            return Err(damaged(
-                archive,
-                format!("unexpected file {} in the archive", path.display()),
-            ));
+        let (None, Some((root, relative_path))) = (&unpacked.manifest, split(&path)) else {
+            let reason = format!("unexpected file {} in the archive", path.display());
+            return Err(damaged(archive, reason));
         };
-        let target = match log_dirs {
-            [] => None,
-            // The number of directories is checked later, against the manifest.
-            log_dirs => log_dirs.get(root).map(|root| root.join(relative_path)),
-        };
+        // The number of directories is checked later, against the manifest.
+        let target = log_dirs.get(root).map(|root| root.join(relative_path));
         let destination = Destination { root, relative_path, target };
         member(files, archive, &destination, &path, &mut entry, &mut unpacked)?;
     }
     Ok(unpacked)
 }
 
-/// The destination of a member.
 struct Destination<'a> {
     root: usize,
     /// The path relative to the log directory.

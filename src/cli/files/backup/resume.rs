@@ -26,19 +26,17 @@ use highwater_env::{File, FileSystem, OpenMode, PinBudget, PinnedFile, create_pr
 use highwater_types::Offset;
 use serde_json::{Value, json};
 
-use super::BackupError;
 use super::log_dirs::LogDirs;
-use super::manifest::{Manifest, Member, problems_from_json};
+use super::manifest::{Manifest, Member, members_from_json, problems_from_json};
 use super::plan::{Origin, Plan, Prefix, Source};
 use super::verify::ExpectedEnd;
-use super::{sync_parent, with_suffix};
+use super::{BackupError, sync_parent, with_suffix};
 
 const VERSION: u64 = 5;
 
 /// How many archive bytes are written between two progress lines.
 pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
 
-/// The progress file of an unfinished backup.
 #[derive(Debug)]
 pub(super) struct ProgressFile {
     file: Arc<dyn File>,
@@ -78,18 +76,11 @@ impl ProgressFile {
             return Ok(None);
         };
         let file = files.open(&path, OpenMode::Existing)?;
-        let mut resume = Self {
-            file,
-            position: len as u64,
-            archive_bytes: 0,
-            done: Vec::new(),
-            recorded: 0,
-            sources,
-            manifest,
-        };
+        let mut resume = Self { position: len as u64, sources, ..Self::new(file, manifest) };
         for line in lines {
             let Some(json) = parse_whole_line(line) else { break };
-            let Some((bytes, members)) = record_from_json(&json) else { break };
+            let Some(bytes) = json["archive"].as_u64() else { break };
+            let Some(members) = members_from_json(&json["members"]) else { break };
             resume.manifest.problems.extend(problems_from_json(&json["problems"]));
             resume.archive_bytes = bytes;
             resume.done.extend(members);
@@ -125,15 +116,7 @@ impl ProgressFile {
         let path = progress_path(archive);
         create_private(&path)?;
         let file = files.open(&path, OpenMode::CreateOrTruncate)?;
-        let mut resume = Self {
-            file,
-            position: 0,
-            archive_bytes: 0,
-            done: Vec::new(),
-            recorded: 0,
-            sources: Vec::new(),
-            manifest: plan.manifest.clone(),
-        };
+        let mut resume = Self::new(file, plan.manifest.clone());
         resume.write(&plan_to_json(plan))?;
         sync_parent(files, &path)?;
         Ok(resume)
@@ -156,6 +139,12 @@ impl ProgressFile {
             files.remove_if_there(&path)?;
         }
         Ok(())
+    }
+
+    fn new(file: Arc<dyn File>, manifest: Manifest) -> Self {
+        let done = Vec::new();
+        let sources = Vec::new();
+        Self { file, position: 0, archive_bytes: 0, done, recorded: 0, sources, manifest }
     }
 
     fn write(&mut self, line: &Value) -> io::Result<()> {
@@ -234,12 +223,6 @@ fn source_from_json(json: &Value) -> Option<Source> {
         _ => return None,
     };
     Some(Source { root, path, origin: from })
-}
-
-fn record_from_json(json: &Value) -> Option<(u64, Vec<Member>)> {
-    let members =
-        json["members"].as_array()?.iter().map(Member::from_json).collect::<Option<_>>()?;
-    Some((json["archive"].as_u64()?, members))
 }
 
 #[cfg(test)]

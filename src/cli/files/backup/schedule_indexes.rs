@@ -12,6 +12,7 @@ use highwater_config::Delivery;
 use highwater_env::{FileSystem, PinBudget, PinnedFile};
 use highwater_log::schedule::{CHECKPOINT_FILE, run_files_of};
 use highwater_metadata::{ConfigResource, Image};
+use highwater_types::TopicName;
 
 use super::log_dirs::LogDirs;
 
@@ -33,13 +34,7 @@ pub(super) fn pin_all(
     pins: &mut PinBudget,
 ) -> HashMap<String, PinnedIndex> {
     let mut indexes = HashMap::new();
-    for topic in image.topics.values() {
-        if Delivery::of(&image.overrides(&ConfigResource::Topic(topic.name.clone())))
-            .schedule()
-            .is_none()
-        {
-            continue;
-        }
+    for topic in image.topics.values().filter(|topic| is_schedule(image, &topic.name)) {
         for name in (0..topic.partitions.len()).map(|index| format!("{}-{index}", topic.name)) {
             let found = log_dirs.paths.iter().find_map(|root| {
                 (0..ATTEMPTS_MAX).find_map(|_| pin(files, &root.join(&name), pins).ok())?
@@ -65,4 +60,9 @@ fn pin(
         runs.push((name, Arc::new(file)));
     }
     Ok(Some(PinnedIndex { checkpoint, runs }))
+}
+
+pub(super) fn is_schedule(image: &Image, topic: &TopicName) -> bool {
+    let overrides = image.overrides(&ConfigResource::Topic(topic.clone()));
+    Delivery::of(&overrides).schedule().is_some()
 }

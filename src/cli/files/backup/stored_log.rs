@@ -10,7 +10,7 @@ use highwater_log::build_marker;
 use highwater_records::batch::{HEADER_LEN, set_offset_and_epoch};
 use highwater_records::format::leader_epochs;
 use highwater_records::format::producer_snapshot::{self, ProducerEntry};
-use highwater_records::reader::RecordReader;
+use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::scan::StoredBatch;
 use highwater_types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
@@ -18,10 +18,6 @@ use highwater_types::{
 };
 
 use crate::dump::scan::{ScanItem, SegmentScanner};
-
-/// The limit on the decompressed size of a batch. Decompression is streamed, so this does not bound
-/// memory.
-const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 
@@ -43,7 +39,6 @@ pub(super) struct RestoredLog<'a> {
     segments: Vec<Offset>,
 }
 
-/// The state at the end of a log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogEnd {
     pub log_end_offset: Offset,
@@ -132,11 +127,9 @@ impl<'a> RestoredLog<'a> {
                 ending.open.remove(&producer.id);
                 ending.last_markers.insert(producer.id, header.max_timestamp);
             } else {
-                let after =
+                let previous_marker =
                     ending.last_markers.get(&producer.id).copied().unwrap_or(Timestamp::NONE);
-                ending
-                    .open
-                    .insert(producer.id, OpenTransaction { producer, previous_marker: after });
+                ending.open.insert(producer.id, OpenTransaction { producer, previous_marker });
             }
             Ok(())
         })?;
@@ -166,11 +159,8 @@ impl<'a> RestoredLog<'a> {
                 version: TransactionVersion::V1,
             };
             let mut batch = build_marker(&marker, now)?;
-            set_offset_and_epoch(
-                &mut batch,
-                ending.log_end_offset,
-                ending.epoch.max(LeaderEpoch::new(0)),
-            );
+            let epoch = ending.epoch.max(LeaderEpoch::new(0));
+            set_offset_and_epoch(&mut batch, ending.log_end_offset, epoch);
             ending.log_end_offset = ending.log_end_offset.plus(1);
             ending.position += batch.len() as u64;
             bytes.extend(batch);
@@ -249,7 +239,7 @@ pub(super) fn for_each_record(
 ) {
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return };
     let bytes = &batch.bytes()[HEADER_LEN..];
-    let Ok(mut records) = RecordReader::new(&header, bytes, DECOMPRESSED_BYTES_MAX) else { return };
+    let Ok(mut records) = RecordReader::new(&header, bytes, STORED_BYTES_MAX) else { return };
     while let Some(Ok(record)) = records.next() {
         visit(record.key.unwrap_or_default(), record.value);
     }

@@ -22,19 +22,13 @@ pub(super) struct SegmentCheck {
 }
 
 /// The offset that a segment must reach.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ExpectedEnd {
     /// The base offset of the next segment, or else the recovery point.
     pub offset: Offset,
     pub has_next: bool,
     /// Compaction may have removed offsets below this one, or anywhere if it is `None`.
     pub gaps_below: Option<Offset>,
-}
-
-impl Default for ExpectedEnd {
-    fn default() -> Self {
-        Self { offset: Offset::ZERO, has_next: false, gaps_below: None }
-    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -47,7 +41,6 @@ enum State {
 }
 
 impl SegmentCheck {
-    /// Creates a check for a segment of length `bytes` with base offset `base`.
     pub fn new(base: Offset, bytes: u64) -> Self {
         Self {
             bytes,
@@ -60,7 +53,6 @@ impl SegmentCheck {
         }
     }
 
-    /// Processes the next bytes of the segment.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.state == State::Checking {
             let mut pending = std::mem::take(&mut self.pending);

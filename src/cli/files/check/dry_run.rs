@@ -18,6 +18,7 @@ use highwater_metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
 use highwater_observe::{Health, OfflineDirectory};
 use highwater_storage::{DirectoryName, LastShutdown};
 use highwater_types::PartitionIndex;
+use tokio::runtime::Runtime;
 
 use super::releases::written_by;
 use super::report::{
@@ -38,20 +39,23 @@ pub(super) fn run(
     let enforces_acls = settings.enforces_acls();
     let preflight = match node.preflight(&env, settings) {
         Ok(preflight) => preflight,
-        Err(refused) => return Ok(Report::refused(refusal_reasons(refused))),
+        Err(refused) => {
+            return Ok(Report { refusals: refusal_reasons(refused), ..Report::default() });
+        }
     };
     let mut report = preflight_report(&preflight);
     report.enforces_acls = enforces_acls;
     // If a replay fails, the startup below repeats it and reports the error.
     let replay = |directory| preflight.replay_journal(disk, directory).unwrap_or(0);
     report.batches_only_in_journal = preflight.directories().iter().map(replay).sum();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = Runtime::new()?;
     let opened: Result<(), StartError> = runtime.block_on(async {
         let broker = app::open_for_inspection(env, preflight, None).await?;
         let inspected = Arc::clone(&broker);
         report.damage = read_all_logs(disk, &broker);
         let found = highwater_env::spawn_blocking(move || open_partitions(&inspected)).await;
-        report.opened(found.expect("opening the partitions does not panic"));
+        report.opened = found.expect("opening the partitions does not panic");
+        report.failures.append(&mut report.opened.failures);
         add_coordinator_state(&broker, &mut report).await;
         add_log_start_corrections(&broker, &mut report);
         add_health(&broker.health, &mut report);
@@ -222,27 +226,19 @@ async fn add_schema_registry(broker: &Arc<Broker>, report: &mut Report) {
 
 async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
     let lags = broker.coordinators.group_lags().await;
-    report.groups = lags
-        .groups
-        .iter()
-        .map(|group| GroupSummary {
-            name: group.group.to_string(),
-            group_type: group.group_type,
-            state: group.state,
-            members: group.members,
-            offsets: group.partitions.len(),
-        })
-        .collect();
+    report.groups.extend(lags.groups.iter().map(|group| GroupSummary {
+        name: group.group.to_string(),
+        group_type: group.group_type,
+        state: group.state,
+        members: group.members,
+        offsets: group.partitions.len(),
+    }));
     add_share_groups(broker, report).await;
     let open = broker.open_transactions().await;
-    report.transactions = open
-        .transactions
-        .iter()
-        .map(|open| TransactionSummary {
-            id: open.id.to_string(),
-            state: open.state.name().to_owned(),
-        })
-        .collect();
+    report.transactions.extend(open.transactions.iter().map(|open| TransactionSummary {
+        id: open.id.to_string(),
+        state: open.state.name().to_owned(),
+    }));
     report.transactions.sort_by(|a, b| a.id.cmp(&b.id));
     let add_two_phase = |ids: &mut Vec<String>, shard: &ShardView<'_, TransactionShard>| {
         ids.extend(shard.hard.two_phase_ids().map(ToString::to_string));

@@ -54,12 +54,8 @@ pub fn run(
     } else {
         report.write_text(out)?
     }
-    match report.verdict() {
-        Ok(()) => Ok(()),
-        Err(verdict) => {
-            // Print the report before the error.
-            out.flush()?;
-            Err(CommandError::Failed(verdict))
-        }
-    }
+    let Err(verdict) = report.verdict() else { return Ok(()) };
+    // Print the report before the error.
+    out.flush()?;
+    Err(CommandError::Failed(verdict))
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use highwater_cli_base::output::format::write_json;
+use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_metadata::METADATA_VERSION;
 use highwater_types::{BrokerId, DirectoryId};
@@ -11,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::releases::{OldestKafka, release};
 
-/// The findings of a check.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) enforces_acls: bool,
@@ -101,16 +102,6 @@ pub(super) struct PartitionTotals {
 }
 
 impl Report {
-    /// The report for a node on which the broker refuses to start. Nothing else is known about it.
-    pub(super) fn refused(refusals: Vec<String>) -> Self {
-        Self { refusals, ..Self::default() }
-    }
-
-    pub(super) fn opened(&mut self, mut opened: PartitionTotals) {
-        self.failures.append(&mut opened.failures);
-        self.opened = opened;
-    }
-
     /// Fails with a summary if anything is damaged or would not be served.
     pub(super) fn verdict(&self) -> Result<(), String> {
         if !self.refusals.is_empty() {
@@ -119,8 +110,10 @@ impl Report {
         match self.failures.len() {
             0 if self.damage.is_empty() => Ok(()),
             0 => Err("logs are damaged: `highwater repair` shows the options".to_owned()),
-            1 => Err("the broker would start with 1 failure".to_owned()),
-            many => Err(format!("the broker would start with {many} failures")),
+            count => Err(format!(
+                "the broker would start with {}",
+                format_count(count as u64, "failure")
+            )),
         }
     }
 
@@ -156,7 +149,7 @@ impl Report {
             "indexesRebuilt": self.rebuilt_indexes,
             "batchesOnlyInJournal": self.batches_only_in_journal,
         });
-        writeln!(out, "{all:#}")
+        write_json(out, &all)
     }
 
     pub(super) fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -282,14 +275,8 @@ impl Report {
             return Ok(());
         }
         let mut table = Table::new(["group", "type", "state", "members", "offsets"]);
-        for group in &self.groups {
-            table.push([
-                &group.name,
-                &group.group_type,
-                &group.state,
-                &group.members,
-                &group.offsets,
-            ]);
+        for GroupSummary { name, group_type, state, members, offsets } in &self.groups {
+            table.push([name, group_type, state, members, offsets]);
         }
         writeln!(out)?;
         table.write(out)

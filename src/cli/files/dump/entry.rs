@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use highwater_cli_base::datetime;
 use highwater_cli_base::output::table::printable;
-use highwater_types::Timestamp;
+use highwater_types::{Offset, Timestamp};
 use serde_json::Value;
 
 /// A batch, a record, an index entry or a checkpoint entry.
@@ -34,6 +34,11 @@ enum FieldValue {
 impl Entry {
     pub fn new(kind: &'static str) -> Self {
         Self { kind, depth: 1, fields: Vec::new() }
+    }
+
+    /// The header line of one of a segment's files.
+    pub fn segment_file(what: &str, base: Offset, bytes: u64) -> Self {
+        Self::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes)
     }
 
     /// Indents the entry under the previous one.

@@ -172,7 +172,6 @@ enum DumpError {
     /// Reading failed, or the file has been deleted.
     #[error(transparent)]
     Read(std::io::Error),
-    /// Writing the output failed.
     #[error(transparent)]
     Write(#[from] std::io::Error),
 }

@@ -37,22 +37,17 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// Starts a new file.
     pub fn begin_file(&mut self, found: &DumpFile) {
         self.file = found.path.display().to_string();
         self.header = None;
         self.file_problems = 0;
     }
 
-    /// Ends the current file.
     pub fn end_file(&mut self) -> io::Result<()> {
-        match self.file_problems.checked_sub(LISTED_MAX) {
-            None | Some(0) => Ok(()),
-            Some(more) => self.write(
-                &Entry::new("problem")
-                    .with("text", format!("and {more} more problems in this file")),
-            ),
-        }
+        let more @ 1.. = self.file_problems.saturating_sub(LISTED_MAX) else { return Ok(()) };
+        self.write(
+            &Entry::new("problem").with("text", format!("and {more} more problems in this file")),
+        )
     }
 
     /// Writes the header line of the current file. With `--verify` it is deferred until the first
@@ -69,12 +64,9 @@ impl<'a> Output<'a> {
         if self.json {
             writeln!(self.out, "{}", header.json(&self.file))
         } else {
-            writeln!(
-                self.out,
-                "{}:{}",
-                printable(&self.file),
-                header.text().trim_start_matches(' ').trim_start_matches(header.kind)
-            )
+            let text = header.text();
+            let fields = text.trim_start_matches(' ').trim_start_matches(header.kind);
+            writeln!(self.out, "{}:{fields}", printable(&self.file))
         }
     }
 
@@ -115,15 +107,13 @@ impl<'a> Output<'a> {
 
     /// Returns an error if any problem was reported, so that the exit code is 1.
     pub fn finish(self, files: usize) -> Result<(), CommandError> {
-        match self.problems {
-            0 => {
-                if self.only_problems {
-                    note(&format!("no problems in {}", format_count(files as u64, "file")));
-                }
-                Ok(())
-            }
-            1 => Err(CommandError::Failed(format!("1 problem in {files} files"))),
-            problems => Err(CommandError::Failed(format!("{problems} problems in {files} files"))),
+        if self.problems > 0 {
+            let problems = format_count(self.problems, "problem");
+            return Err(CommandError::Failed(format!("{problems} in {files} files")));
         }
+        if self.only_problems {
+            note(&format!("no problems in {}", format_count(files as u64, "file")));
+        }
+        Ok(())
     }
 }

@@ -107,8 +107,7 @@ fn kind_of(name: &str) -> FileKind {
         Checkpoint::HighWatermark,
         Checkpoint::Cleaner,
     ];
-    let is = |named: &str| name == named;
-    if CHECKPOINTS.into_iter().any(|kind| is(kind.file_name())) {
+    if CHECKPOINTS.into_iter().any(|kind| kind.file_name() == name) {
         return FileKind::OffsetCheckpoint;
     }
     match name {

@@ -4,10 +4,10 @@ use std::io;
 
 use highwater_records::batch::{BatchHeader, HEADER_LEN, increment_sequence};
 use highwater_records::legacy::LegacyMessages;
-use highwater_records::reader::RecordReader;
+use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::record::Record;
 use highwater_records::scan::StoredBatch;
-use highwater_types::Offset;
+use highwater_types::{Offset, Timestamp};
 use serde_json::{Value, json};
 
 use super::OffsetRange;
@@ -15,15 +15,10 @@ use super::decode::{self, Decoding, PayloadType};
 use super::entry::{Entry, base64};
 use super::output::Output;
 
-/// The limit on the decompressed size of a batch. Decompression is streamed, so this bounds time
-/// and not memory.
-const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
-
 /// The limit on the decompressed size of a magic 0 or 1 wrapper message, which is decompressed in
 /// memory.
 const WRAPPED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The options for dumping records.
 pub(super) struct RecordDump {
     pub range: OffsetRange,
     pub decoding: Decoding,
@@ -60,23 +55,20 @@ impl RecordDump {
         bytes: &[u8],
         output: &mut Output<'_>,
     ) -> io::Result<()> {
-        let report = |output: &mut Output<'_>, text: &str| output.problem(Some(position), text);
-        let mut records = match RecordReader::new(header, bytes, DECOMPRESSED_BYTES_MAX) {
+        let mut records = match RecordReader::new(header, bytes, STORED_BYTES_MAX) {
             Ok(records) => records,
-            Err(error) => return report(output, &error.to_string()),
+            Err(error) => return output.problem(Some(position), &error.to_string()),
         };
         let mut expected = header.base_offset;
         while let Some(record) = records.next() {
             let record = match record {
                 Ok(record) => record,
-                Err(error) => return report(output, &error.to_string()),
+                Err(error) => return output.problem(Some(position), &error.to_string()),
             };
             let offset = record.offset(header);
             if offset < expected || offset > header.last_offset() {
-                report(
-                    output,
-                    &format!("record offset {offset} is out of order or outside its batch"),
-                )?;
+                let text = format!("record offset {offset} is out of order or outside its batch");
+                output.problem(Some(position), &text)?;
             }
             expected = offset.plus(1);
             if self.range.contains(offset) {
@@ -93,13 +85,9 @@ impl RecordDump {
         record: &Record<'_>,
         output: &mut Output<'_>,
     ) -> io::Result<()> {
-        let entry = Entry::new("record")
-            .nested()
-            .with("offset", record.offset(header).get())
-            .time("timestamp", record.timestamp(header))
-            .with_non_default("keySize", size(record.key), Value::Null)
-            .with_non_default("valueSize", size(record.value), Value::Null)
-            .with_non_default("sequence", sequence(header, record), -1);
+        let entry =
+            record_entry(record.offset(header), record.timestamp(header), record.key, record.value)
+                .with_non_default("sequence", sequence(header, record), -1);
         let entry = with_headers(entry, record);
         if header.is_control() {
             return match decode::control(record.key, record.value) {
@@ -141,12 +129,7 @@ impl RecordDump {
             Err(error) => return output.problem(Some(position), &error.to_string()),
         };
         for message in messages.iter().filter(|message| self.range.contains(message.offset)) {
-            let entry = Entry::new("record")
-                .nested()
-                .with("offset", message.offset.get())
-                .time("timestamp", message.timestamp)
-                .with_non_default("keySize", size(message.key), Value::Null)
-                .with_non_default("valueSize", size(message.value), Value::Null);
+            let entry = record_entry(message.offset, message.timestamp, message.key, message.value);
             output.entry(&self.plain(entry, message.key, message.value))?;
         }
         Ok(())
@@ -162,6 +145,20 @@ impl RecordDump {
 /// the compressed data.
 fn first_offset(batch: &StoredBatch<'_>) -> Offset {
     batch.header().map_or(Offset::ZERO, |header| header.base_offset)
+}
+
+fn record_entry(
+    offset: Offset,
+    time: Timestamp,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Entry {
+    Entry::new("record")
+        .nested()
+        .with("offset", offset.get())
+        .time("timestamp", time)
+        .with("keySize", size(key))
+        .with("valueSize", size(value))
 }
 
 /// The length, or -1 for null as in Kafka.

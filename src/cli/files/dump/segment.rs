@@ -25,9 +25,7 @@ pub(super) fn dump(
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let bytes = file.len().map_err(DumpError::Read)?;
     let what = if found.kind == FileKind::MetadataSnapshot { "metadata snapshot" } else { "log" };
-    output.header(
-        Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes),
-    )?;
+    output.header(Entry::segment_file(what, base, bytes))?;
     let mut scanner = SegmentScanner::new(file, arguments.max_bytes).map_err(DumpError::Read)?;
     let limited = scanner.end() < bytes;
     let mut dump = SegmentDump::new(arguments, found, base);
@@ -52,14 +50,13 @@ impl SegmentDump {
     fn new(arguments: &DumpArguments, found: &DumpFile, base: Offset) -> Self {
         let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
         let decoding = arguments.decode.of(&found.directory);
-        let is_wanted = arguments.records || arguments.verify;
         let records = RecordDump {
             range,
             decoding,
             keys: arguments.key_type,
             values: arguments.value_type,
             secrets: arguments.secrets,
-            is_enabled: is_wanted,
+            is_enabled: arguments.records || arguments.verify,
         };
         Self { range, base, expected: base, records }
     }
@@ -170,13 +167,10 @@ fn codec(batch: &StoredBatch<'_>) -> String {
 }
 
 fn crc(batch: &StoredBatch<'_>) -> u32 {
-    batch.header().map_or_else(
-        || {
-            let field = batch.bytes()[12..].first_chunk().copied();
-            u32::from_be_bytes(field.unwrap_or_default())
-        },
-        |header| header.crc,
-    )
+    match batch.header() {
+        Some(header) => header.crc,
+        None => u32::from_be_bytes(batch.bytes()[12..].first_chunk().copied().unwrap_or_default()),
+    }
 }
 
 fn codec_name(codec: Codec) -> &'static str {

@@ -1,11 +1,13 @@
 //! Dumps snapshots, checkpoints and the other small files with the broker's own decoders.
 
+use std::error::Error;
 use std::io;
 use std::path::Path;
 
 use highwater_env::{FileSystem, OpenMode};
 use highwater_records::format::{leader_epochs, partition_metadata, producer_snapshot};
 use highwater_storage::{CleanShutdown, MetaProperties, checkpoint_file};
+use highwater_types::{Offset, TopicPartition};
 use serde_json::Value;
 
 use super::DumpError;
@@ -35,7 +37,7 @@ pub(super) fn dump(
     let bytes = bytes.map_err(DumpError::Read)?;
     match entries(found.kind, &bytes) {
         Ok(entries) => entries.iter().try_for_each(|entry| output.entry(entry))?,
-        Err(damage) => output.problem(None, &damage)?,
+        Err(damage) => output.problem(None, &damage.to_string())?,
     }
     Ok(())
 }
@@ -62,21 +64,30 @@ fn name(kind: FileKind) -> &'static str {
     }
 }
 
-fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String> {
+fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, Box<dyn Error>> {
     match kind {
-        FileKind::ProducerSnapshot => producers(bytes),
-        FileKind::LeaderEpochs => epochs(bytes),
+        FileKind::ProducerSnapshot => {
+            Ok(producer_snapshot::decode(bytes)?.iter().map(producer_entry).collect())
+        }
+        FileKind::LeaderEpochs => {
+            Ok(leader_epochs::decode(bytes)?.iter().map(epoch_entry).collect())
+        }
         FileKind::PartitionMetadata => {
-            let id = partition_metadata::decode(bytes).map_err(|e| e.to_string())?;
+            let id = partition_metadata::decode(bytes)?;
             Ok(vec![Entry::new("partition").with("topicId", id.to_string())])
         }
-        FileKind::OffsetCheckpoint => offsets(bytes),
-        FileKind::MetaProperties => identity(bytes),
+        FileKind::OffsetCheckpoint => {
+            Ok(checkpoint_file::decode_offsets(bytes)?.iter().map(offset_entry).collect())
+        }
+        FileKind::MetaProperties => Ok(vec![identity_entry(MetaProperties::decode(bytes)?)]),
         FileKind::CleanShutdown => {
             let epoch = CleanShutdown::decode(bytes).broker_epoch;
             Ok(vec![Entry::new("stop").with("brokerEpoch", epoch)])
         }
-        FileKind::QuorumState => quorum(bytes),
+        // It is one JSON object, which is shown as it is.
+        FileKind::QuorumState => {
+            Ok(vec![Entry::new("quorum").with("state", serde_json::from_slice::<Value>(bytes)?)])
+        }
         FileKind::Log(_)
         | FileKind::MetadataSnapshot
         | FileKind::OffsetIndex(_)
@@ -84,11 +95,6 @@ fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String> {
         | FileKind::TxnIndex(_)
         | FileKind::Unknown => Ok(Vec::new()),
     }
-}
-
-fn producers(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let producers = producer_snapshot::decode(bytes).map_err(|e| e.to_string())?;
-    Ok(producers.iter().map(producer_entry).collect())
 }
 
 fn producer_entry(producer: &producer_snapshot::ProducerEntry) -> Entry {
@@ -104,40 +110,20 @@ fn producer_entry(producer: &producer_snapshot::ProducerEntry) -> Entry {
         .with_non_default("transactionFirstOffset", transaction, None::<i64>)
 }
 
-fn epochs(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let epochs = leader_epochs::decode(bytes).map_err(|e| e.to_string())?;
-    Ok(epochs.iter().map(epoch_entry).collect())
-}
-
 fn epoch_entry(epoch: &leader_epochs::EpochStart) -> Entry {
     Entry::new("epoch").with("epoch", epoch.epoch.get()).with("startOffset", epoch.start.get())
 }
 
-fn offsets(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let offsets = checkpoint_file::decode_offsets(bytes).map_err(|e| e.to_string())?;
-    let entry =
-        |(partition, offset): (&highwater_types::TopicPartition, &highwater_types::Offset)| {
-            Entry::new("offset")
-                .with("topic", partition.topic.as_str())
-                .with("partition", partition.partition.get())
-                .with("offset", offset.get())
-        };
-    Ok(offsets.iter().map(entry).collect())
+fn offset_entry((partition, offset): (&TopicPartition, &Offset)) -> Entry {
+    Entry::new("offset")
+        .with("topic", partition.topic.as_str())
+        .with("partition", partition.partition.get())
+        .with("offset", offset.get())
 }
 
-fn identity(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let identity = MetaProperties::decode(bytes).map_err(|e| e.to_string())?;
-    let directory = identity.directory_id.map(|id| id.to_string());
-    Ok(vec![
-        Entry::new("directory")
-            .with("clusterId", identity.cluster_id)
-            .with("nodeId", identity.node_id.get())
-            .with("directoryId", directory),
-    ])
-}
-
-/// The quorum state is one JSON object, which is shown as it is.
-fn quorum(bytes: &[u8]) -> Result<Vec<Entry>, String> {
-    let state: Value = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
-    Ok(vec![Entry::new("quorum").with("state", state)])
+fn identity_entry(identity: MetaProperties) -> Entry {
+    Entry::new("directory")
+        .with("clusterId", identity.cluster_id)
+        .with("nodeId", identity.node_id.get())
+        .with("directoryId", identity.directory_id.map(|id| id.to_string()))
 }

@@ -34,7 +34,6 @@ impl Window {
         self.end
     }
 
-    /// The current length of the file.
     pub fn file_len(&self) -> io::Result<u64> {
         self.file.len()
     }

@@ -17,13 +17,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
+use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::table::printable;
-use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings};
+use highwater_config::BrokerSettings;
 use highwater_env::{Env, FileLock, FileSystem, Overlay};
 use highwater_storage::LOCK_FILE;
 use highwater_types::Offset;
 
-use super::stopped_node::NodeArguments;
+use super::stopped_node::{NodeArguments, allow_unenforced_acls};
 
 /// Show the damage in a stopped node's logs, and remove it with --execute
 #[derive(Debug, Args)]
@@ -112,8 +113,7 @@ pub fn run(
         return Err(CommandError::Usage(format!("producer {id} has both --commit and --abort")));
     }
     let mut node = arguments.node.clone();
-    // A repair serves no clients, so a configured authorizer is not a reason to fail.
-    node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
+    node.set.push(allow_unenforced_acls());
     let settings = node.load(disk.as_ref())?.settings;
     let files: Arc<dyn FileSystem> = match arguments.execute {
         true => Arc::clone(disk),
@@ -166,7 +166,7 @@ impl Repair<'_> {
             self.repair_partitions()?;
         }
         if !self.other_offline.is_empty() {
-            let names = Vec::from_iter(self.other_offline.iter().map(String::as_str)).join(", ");
+            let names = joined(&self.other_offline, ", ");
             self.print_line(&format!("Not examined, but known to be offline: {names}."))?;
         }
         let damaged = self.damaged;
@@ -230,7 +230,7 @@ fn format_offsets(ranges: &[Range<Offset>]) -> String {
     let text = |range: &Range<Offset>| format!("{} to {}", range.start, range.end.plus(-1));
     match ranges {
         [] => "nothing".to_owned(),
-        _ => format!("offsets {}", ranges.iter().map(text).collect::<Vec<_>>().join(", ")),
+        _ => format!("offsets {}", joined(ranges.iter().map(text), ", ")),
     }
 }
 

@@ -19,6 +19,7 @@ use highwater_storage::{
     OpenDirectoryError, log_start_mark,
 };
 use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
+use tokio::runtime::Runtime;
 
 use super::schedules::find_lost_firings;
 use super::transactions::Decisions;
@@ -92,7 +93,7 @@ impl Repair<'_> {
             let damage = damage.ok_or_else(|| startup_failure(error.into()))?;
             self.repair_journal(&preflight, directory, &damage)?;
         }
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let runtime = Runtime::new()?;
         let listed =
             runtime.block_on(app::open_for_inspection(env, preflight, None)).map(|broker| {
                 let mut unavailable = broker.health.problems();

@@ -8,6 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_cli_base::output::format::joined;
 use highwater_config::BrokerSettings;
 use highwater_env::Mistake;
 use highwater_log::tiering::{
@@ -292,7 +293,7 @@ impl FoundState {
 /// One line for each range that a segment has lost, or else one for the segment.
 fn describe(segment: &DamagedSegment) -> Vec<String> {
     let DamagedSegment { offsets, lost, cause, undecided, .. } = segment;
-    let producers = Vec::from_iter(undecided.iter().map(ToString::to_string)).join(", ");
+    let producers = joined(undecided, ", ");
     let markers = match (segment.has_lost_aborts, producers.as_str()) {
         (true, "") => ", perhaps with markers of aborted transactions".to_owned(),
         (true, _) => {

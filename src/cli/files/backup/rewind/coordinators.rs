@@ -16,11 +16,11 @@ use super::point::{Decision, Ongoing};
 use crate::backup::stored_log::{OpenTransaction, RestoredLog, for_each_record};
 
 /// By the consumer group of the redrive, and the partition.
-pub(in crate::backup) type RedrivePositions = BTreeMap<(String, TopicPartition), Offset>;
+pub(super) type RedrivePositions = BTreeMap<(String, TopicPartition), Offset>;
 
 /// The committed offsets and transactions at the restore point.
 #[derive(Debug, Default)]
-pub(in crate::backup) struct Coordinators {
+pub(super) struct Coordinators {
     commits: BTreeMap<(String, TopicPartition), Offset>,
     /// The offsets below which share groups had been given records.
     delivered: Vec<(TopicPartition, Offset)>,
@@ -29,7 +29,7 @@ pub(in crate::backup) struct Coordinators {
 
 /// The constraints that the coordinator state puts on each partition.
 #[derive(Debug, Default)]
-pub(in crate::backup) struct Constraints {
+pub(super) struct Constraints {
     committed: BTreeMap<TopicPartition, Offset>,
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.

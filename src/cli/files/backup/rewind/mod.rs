@@ -37,29 +37,20 @@ use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
 use self::compaction::CompactionCheck;
 use self::coordinators::{Constraints, Coordinators};
 use self::moved_records::MovedRecords;
-use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
+use self::point::{ClockSetBack, Evidence, TruncationFinder};
 use self::share_state::ShareStatesAt;
 use self::waiting_letters::WaitingLetters;
+use super::RestoreError;
 use super::manifest::Manifest;
+use super::schedule_indexes::is_schedule;
 use super::snapshot::{Role, is_share_state, role};
 use super::stored_log::{LogPosition, RestoredLog};
 
-/// The point in time to restore to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RestorePoint {
     pub at: Timestamp,
     /// Whether to continue if the archive lacks data from that time.
     pub incomplete: bool,
-}
-
-/// Why rewinding failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RewindError {
-    /// The archive does not cover the restore point, or lacks data from that time.
-    #[error("{0}")]
-    Refused(String),
-    #[error("{}: {source}", .path.display())]
-    Io { path: PathBuf, source: io::Error },
 }
 
 /// What the rewind discarded.
@@ -80,16 +71,15 @@ pub(super) struct RewindSummary {
     pub access_changes: Vec<String>,
 }
 
-/// Rewinds the restored log directories to `point`.
 pub(super) fn rewind(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
     manifest: &Manifest,
     point: RestorePoint,
-) -> Result<RewindSummary, RewindError> {
+) -> Result<RewindSummary, RestoreError> {
     if point.at > manifest.snapshot_time {
         let taken = format_timestamp(manifest.snapshot_time);
-        return Err(RewindError::Refused(format!(
+        return Err(RestoreError::Refused(format!(
             "the restore point is after the archive's snapshot time, {taken}"
         )));
     }
@@ -106,25 +96,23 @@ pub(super) fn rewind(
             ..RewindSummary::default()
         },
     };
-    let Partitions { kept: logs, later } = rewinder.list_partitions(log_dirs, &metadata.image)?;
+    let (logs, later) = rewinder.list_partitions(log_dirs, &metadata.image)?;
     let coordinators = rewinder.read_unfinished_work(&logs, &metadata.image)?;
     for directory in &later {
-        rewinder.remove_partition(directory).map_err(failed(directory))?;
+        rewinder.remove_partition(directory).map_err(RestoreError::at(directory))?;
     }
     if manifest.cleaner_offsets.is_none() {
-        rewinder
-            .summary
-            .missing
-            .push("a version 1 archive does not record which logs were compacted".to_owned());
+        let text = "a version 1 archive does not record which logs were compacted";
+        rewinder.summary.missing.push(text.to_owned());
     }
     let constraints = rewinder.rewind_all(&logs, &metadata.image, coordinators)?;
     rewinder.summary.consumed_without_log = positions_in_deleted_topics(&metadata, &constraints);
     for root in log_dirs {
-        trim_log_starts(files, root, &logs).map_err(failed(root))?;
+        trim_log_starts(files, root, &logs).map_err(RestoreError::at(root))?;
     }
     let RewindSummary { missing, .. } = &rewinder.summary;
     if !missing.is_empty() && !point.incomplete {
-        return Err(RewindError::Refused(format!(
+        return Err(RestoreError::Refused(format!(
             "the archive lacks data needed to restore to {}:\n  {}\nUse an older archive, or \
              pass --incomplete to restore without that data",
             format_timestamp(point.at),
@@ -134,18 +122,14 @@ pub(super) fn rewind(
     Ok(rewinder.summary)
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
-    move |source| RewindError::Io { path: path.to_owned(), source }
-}
-
 pub(super) fn metadata_directory(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
-) -> Result<PathBuf, RewindError> {
+) -> Result<PathBuf, RestoreError> {
     let mut directory = log_dirs[0].join(METADATA_DIRECTORY);
     for root in log_dirs {
         let path = root.join(METADATA_DIRECTORY);
-        if files.stat(&path).map_err(failed(&path))?.is_some() {
+        if files.stat(&path).map_err(RestoreError::at(&path))?.is_some() {
             directory = path;
         }
     }
@@ -157,22 +141,22 @@ fn rewind_metadata(
     log_dirs: &[PathBuf],
     manifest: &Manifest,
     at: Timestamp,
-) -> Result<metadata_log::Rewound, RewindError> {
+) -> Result<metadata_log::Rewound, RestoreError> {
     let directory = metadata_directory(files, log_dirs)?;
     metadata_log::rewind(files, &directory, &manifest.cluster_id, at).map_err(|error| match error {
-        MetadataLogError::Load(error) => RewindError::Refused(error.to_string()),
-        MetadataLogError::TooEarly { from } => RewindError::Refused(format!(
+        MetadataLogError::Load(error) => RestoreError::Refused(error.to_string()),
+        MetadataLogError::TooEarly { from } => RestoreError::Refused(format!(
             "the archive covers {} to {}",
             format_timestamp(from),
             format_timestamp(manifest.snapshot_time)
         )),
         MetadataLogError::ClockSetBack { before, after } => clock_set_back_error(before, after),
-        MetadataLogError::Io { path, source } => RewindError::Io { path, source },
+        MetadataLogError::Io { path, source } => RestoreError::Io { path, source },
     })
 }
 
-fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
-    RewindError::Refused(format!(
+fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RestoreError {
+    RestoreError::Refused(format!(
         "the node's clock was set back from {} to {}: choose a restore point before or after \
          both times",
         format_timestamp(before),
@@ -228,12 +212,6 @@ fn positions_in_deleted_topics(
     positions.map(|(name, offset)| (name.to_string(), *offset)).collect()
 }
 
-struct Partitions {
-    kept: Vec<KeptPartition>,
-    /// The directories of those that were created after the restore point.
-    later: Vec<PathBuf>,
-}
-
 /// A partition that existed at the restore point.
 struct KeptPartition {
     name: TopicPartition,
@@ -241,6 +219,12 @@ struct KeptPartition {
     directory: PathBuf,
     role: Role,
     log_start: Offset,
+}
+
+impl KeptPartition {
+    fn io_error(&self) -> impl FnOnce(io::Error) -> RestoreError + '_ {
+        RestoreError::at(&self.directory)
+    }
 }
 
 struct Rewinder<'a> {
@@ -252,36 +236,32 @@ struct Rewinder<'a> {
 }
 
 impl<'a> Rewinder<'a> {
+    /// Returns those that existed at the restore point, and the directories of the others.
     fn list_partitions(
-        &mut self,
+        &self,
         log_dirs: &[PathBuf],
         image: &Image,
-    ) -> Result<Partitions, RewindError> {
+    ) -> Result<(Vec<KeptPartition>, Vec<PathBuf>), RestoreError> {
         let mut kept = Vec::new();
         let mut later = Vec::new();
         let log_starts = read_log_starts(self.files, log_dirs)?;
         for root in log_dirs {
-            for entry in self.files.list(root).map_err(failed(root))? {
+            for entry in self.files.list(root).map_err(RestoreError::at(root))? {
                 let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
                 let directory = root.join(&entry.name);
                 if existed_at_restore_point(self.files, &directory, &name, image)
-                    .map_err(failed(&directory))?
+                    .map_err(RestoreError::at(&directory))?
                 {
                     let role = role(&entry.name);
                     let log_start = log_starts.get(&name).copied().unwrap_or(Offset::ZERO);
-                    kept.push(KeptPartition {
-                        name,
-                        root: root.clone(),
-                        directory,
-                        role,
-                        log_start,
-                    });
+                    let root = root.clone();
+                    kept.push(KeptPartition { name, root, directory, role, log_start });
                 } else {
                     later.push(directory);
                 }
             }
         }
-        Ok(Partitions { kept, later })
+        Ok((kept, later))
     }
 
     /// Reads the share groups at the restore point, and watches the records that were about to be
@@ -290,7 +270,7 @@ impl<'a> Rewinder<'a> {
         &mut self,
         logs: &[KeptPartition],
         image: &Image,
-    ) -> Result<Coordinators, RewindError> {
+    ) -> Result<Coordinators, RestoreError> {
         let mut coordinators = Coordinators::default();
         let mut waiting = BTreeMap::new();
         for kept in logs.iter().filter(|kept| is_share_state(&kept.name.to_string())) {
@@ -300,7 +280,7 @@ impl<'a> Rewinder<'a> {
         }
         for source in logs {
             let letters = waiting.remove(&source.name);
-            self.watch(source, image, letters).map_err(failed(&source.directory))?;
+            self.watch(source, image, letters).map_err(source.io_error())?;
         }
         Ok(coordinators)
     }
@@ -311,7 +291,7 @@ impl<'a> Rewinder<'a> {
         image: &Image,
         letters: Option<WaitingLetters>,
     ) -> io::Result<()> {
-        let is_schedule = moved_records::is_schedule(image, &source.name);
+        let is_schedule = is_schedule(image, &source.name.topic);
         if !is_schedule && letters.is_none() {
             return Ok(());
         }
@@ -335,17 +315,17 @@ impl<'a> Rewinder<'a> {
         logs: &[KeptPartition],
         image: &Image,
         mut coordinators: Coordinators,
-    ) -> Result<Constraints, RewindError> {
+    ) -> Result<Constraints, RestoreError> {
         for kept in logs.iter().filter(|kept| kept.role == Role::Transactions) {
             let log = self.truncate(kept, &Constraints::default())?;
-            coordinators.read_transactions(&log).map_err(failed(&kept.directory))?;
+            coordinators.read_transactions(&log).map_err(kept.io_error())?;
         }
         let constraints = coordinators.constraints();
         let mut latest = Coordinators::default();
         for kept in logs.iter().filter(|kept| kept.role == Role::Groups) {
-            latest.read_groups(&self.find(kept)?, image).map_err(failed(&kept.directory))?;
+            latest.read_groups(&self.find(kept)?, image).map_err(kept.io_error())?;
             let log = self.truncate(kept, &constraints)?;
-            coordinators.read_groups(&log, image).map_err(failed(&kept.directory))?;
+            coordinators.read_groups(&log, image).map_err(kept.io_error())?;
         }
         let constraints = coordinators.constraints();
         for kept in logs {
@@ -353,7 +333,7 @@ impl<'a> Rewinder<'a> {
                 Role::Records => self.truncate(kept, &constraints)?,
                 Role::Groups | Role::Transactions => self.find(kept)?,
             };
-            self.finalize(kept, &log, image, &constraints).map_err(failed(&kept.directory))?;
+            self.finalize(kept, &log, image, &constraints).map_err(kept.io_error())?;
         }
         self.summary.missing.extend(self.moved_records.messages());
         self.summary.missing.extend(purged_letters::messages(
@@ -364,17 +344,17 @@ impl<'a> Rewinder<'a> {
         Ok(constraints)
     }
 
-    fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, RewindError> {
+    fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, RestoreError> {
         let states = ShareStatesAt::read(&self.find(kept)?, self.at);
-        let states = states.map_err(failed(&kept.directory))?;
+        let states = states.map_err(kept.io_error())?;
         self.summary.missing.extend(states.incomplete_groups().into_iter().map(|group| {
             format!("{}: the state of share group {group:?} at that time was pruned", kept.name)
         }));
         Ok(states)
     }
 
-    fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, RewindError> {
-        RestoredLog::find(self.files, &kept.directory).map_err(failed(&kept.directory))
+    fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, RestoreError> {
+        RestoredLog::find(self.files, &kept.directory).map_err(kept.io_error())
     }
 
     /// Truncates a log to its end at the restore point.
@@ -382,7 +362,7 @@ impl<'a> Rewinder<'a> {
         &mut self,
         kept: &KeptPartition,
         constraints: &Constraints,
-    ) -> Result<RestoredLog<'a>, RewindError> {
+    ) -> Result<RestoredLog<'a>, RestoreError> {
         let log = self.find(kept)?;
         let mut finder = TruncationFinder::new(Evidence {
             at: self.at,
@@ -394,7 +374,7 @@ impl<'a> Rewinder<'a> {
         });
         log.for_each_batch(|place, batch| finder.observe(place, batch).map_err(WalkError::Clock))
             .map_err(|error| match error {
-            WalkError::Io(source) => failed(&kept.directory)(source),
+            WalkError::Io(source) => kept.io_error()(source),
             WalkError::Clock(step) => clock_set_back_error(step.before, step.after),
         })?;
         let end = finder.finish();
@@ -412,20 +392,15 @@ impl<'a> Rewinder<'a> {
                 kept.name
             )
         }));
-        self.check_compaction(kept, &log, end.position, constraints)
-            .map_err(failed(&kept.directory))?;
+        self.check_compaction(kept, &log, end.position, constraints).map_err(kept.io_error())?;
         if end.discarded == 0 {
             return Ok(log);
         }
         self.summary.truncated_logs.insert(kept.name.to_string());
-        self.record_truncation(&log, end).map_err(failed(&kept.directory))?;
-        log.truncate(end.position).map_err(failed(&kept.directory))?;
-        self.find(kept)
-    }
-
-    fn record_truncation(&mut self, log: &RestoredLog<'_>, end: Truncation) -> io::Result<()> {
         self.summary.discarded_records += end.discarded;
-        self.moved_records.discard(log, end.position, self.at)
+        self.moved_records.discard(&log, end.position, self.at).map_err(kept.io_error())?;
+        log.truncate(end.position).map_err(kept.io_error())?;
+        self.find(kept)
     }
 
     /// Reports a log that may lack records before `end` because of later compaction.
@@ -518,10 +493,12 @@ fn existed_at_restore_point(
 fn read_log_starts(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
-) -> Result<OffsetCheckpoint, RewindError> {
+) -> Result<OffsetCheckpoint, RestoreError> {
     let mut all = OffsetCheckpoint::new();
     for root in log_dirs {
-        for (name, offset) in Checkpoint::LogStart.read_in(files, root).map_err(failed(root))? {
+        for (name, offset) in
+            Checkpoint::LogStart.read_in(files, root).map_err(RestoreError::at(root))?
+        {
             let highest = all.entry(name).or_insert(offset);
             *highest = offset.max(*highest);
         }

@@ -5,11 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use highwater_config::Delivery;
 use highwater_log::schedule::firing_log::may_be_fired;
 use highwater_log::schedule::headers::Provenance;
 use highwater_log::schedule::reading::for_each_record;
-use highwater_metadata::{ConfigResource, Image};
 use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
@@ -28,11 +26,6 @@ struct Source {
     /// Only those whose records are gone.
     waiting_letters: WaitingLetters,
     lost_letters: BTreeSet<Offset>,
-}
-
-pub(super) fn is_schedule(image: &Image, partition: &TopicPartition) -> bool {
-    let overrides = image.overrides(&ConfigResource::Topic(partition.topic.clone()));
-    Delivery::of(&overrides).schedule().is_some()
 }
 
 impl MovedRecords {

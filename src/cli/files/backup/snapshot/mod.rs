@@ -82,7 +82,6 @@ pub(super) struct Snapshot {
     pub vanished: Vec<String>,
 }
 
-/// Why an attempt failed.
 #[derive(Debug)]
 pub(super) enum AttemptError {
     /// The broker changed a log in a way that hides its state at the snapshot time.

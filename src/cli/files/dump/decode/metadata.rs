@@ -25,15 +25,12 @@ const LAST_MARKER: i16 = 1;
 
 pub(super) fn decode(value: Option<&[u8]>, secrets: Secrets) -> Decoded {
     let Some(value) = value else {
-        let damage = Some("the record has no value".to_owned());
-        return Decoded { key: None, value: None, damage };
+        return Decoded::damaged("the record has no value".to_owned());
     };
     let damage = Versioned::decode(value).err().map(|error| error.to_string());
     match read(value, secrets) {
         Ok(shown) => Decoded { key: None, value: shown, damage },
-        Err(error) => {
-            Decoded { key: None, value: None, damage: damage.or(Some(error.to_string())) }
-        }
+        Err(error) => Decoded::damaged(damage.unwrap_or(error.to_string())),
     }
 }
 
@@ -63,8 +60,13 @@ fn has_secret_value(config: &Value) -> bool {
         && row.is_none_or(Setting::is_sensitive)
 }
 
-pub(super) fn decode_control(key: &[u8], value: &[u8]) -> Option<(&'static str, Value)> {
-    let mut key = StructReader::inflexible(key);
+/// Decodes a control record into its type name and fields.
+pub(in crate::dump) fn control(
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Option<(&'static str, Value)> {
+    let value = value?;
+    let mut key = StructReader::inflexible(key?);
     key.i16().ok()?;
     let number = key.i16().ok()?;
     let (_, name, fields) = CONTROL_TYPES.iter().find(|(known, ..)| *known == number)?;

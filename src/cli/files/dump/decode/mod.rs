@@ -19,6 +19,7 @@ use highwater_layouts::schema::Secrets;
 use highwater_storage::DirectoryName;
 use serde_json::Value;
 
+pub(super) use self::metadata::control;
 pub(super) use self::plain::PayloadType;
 
 /// How to decode the records of a log.
@@ -57,11 +58,17 @@ impl Decoding {
 }
 
 /// A decoded record. The key or value is `None` if it could not be decoded.
+#[derive(Default)]
 pub(super) struct Decoded {
     pub key: Option<Value>,
     pub value: Option<Value>,
-    /// The decoding error, if any.
     pub damage: Option<String>,
+}
+
+impl Decoded {
+    fn damaged(damage: String) -> Self {
+        Self { damage: Some(damage), ..Self::default() }
+    }
 }
 
 /// Decodes a record; `None` if `decoding` leaves keys and values as they are.
@@ -91,11 +98,6 @@ pub(super) fn record(
     })
 }
 
-/// Decodes a control record into its type name and fields.
-pub(super) fn control(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<(&'static str, Value)> {
-    metadata::decode_control(key?, value?)
-}
-
 /// Like [`InternalTopic::decode`], and also checks the record with the broker's decoder.
 fn decode_and_check<E: ToString>(
     topic: InternalTopic,
@@ -104,16 +106,13 @@ fn decode_and_check<E: ToString>(
     broker_decoder: impl FnOnce(&[u8], Option<&[u8]>) -> Result<(), E>,
 ) -> Decoded {
     let Some(key) = key else {
-        let damage = Some("the record has no key".to_owned());
-        return Decoded { key: None, value: None, damage };
+        return Decoded::damaged("the record has no key".to_owned());
     };
     let shown = topic.decode(key, value);
     let damage = broker_decoder(key, value).err().map(|error| error.to_string());
     match shown {
         Ok(Some((key, value))) => Decoded { key: Some(key), value: Some(value), damage },
-        Ok(None) => Decoded { key: None, value: None, damage },
-        Err(error) => {
-            Decoded { key: None, value: None, damage: damage.or(Some(error.to_string())) }
-        }
+        Ok(None) => Decoded { damage, ..Decoded::default() },
+        Err(error) => Decoded::damaged(damage.unwrap_or(error.to_string())),
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let mut entries = Entries::<LEN>::new(file).map_err(DumpError::Read)?;
-    output.header(header_entry(K::NAME, base, entries.file_bytes()))?;
+    output.header(Entry::segment_file(K::NAME, base, entries.file_bytes()))?;
     let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
     let log = if arguments.verify { SegmentCursor::open(files, &found.path)? } else { None };
     if arguments.verify && log.is_none() {
@@ -148,10 +148,6 @@ fn log_path(index: &Path) -> PathBuf {
     index.with_file_name(log)
 }
 
-fn header_entry(what: &str, base: Offset, bytes: u64) -> Entry {
-    Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes)
-}
-
 /// Reports the zeros that Kafka preallocates after the entries of an active segment's index.
 fn preallocated(from: u64, bytes: u64, output: &mut Output<'_>) -> io::Result<()> {
     output.note(&format!(
@@ -169,7 +165,7 @@ pub(super) fn dump_txn_index(
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let len = file.len().map_err(DumpError::Read)?;
-    output.header(header_entry("aborted transactions", base, len))?;
+    output.header(Entry::segment_file("aborted transactions", base, len))?;
     if len > TXN_INDEX_BYTES_MAX {
         return Ok(output.problem(None, "the file is too large to be a transaction index")?);
     }

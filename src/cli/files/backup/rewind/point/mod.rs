@@ -36,7 +36,7 @@ mod tests;
 
 /// What is known about a log apart from its contents.
 #[derive(Debug)]
-pub(in crate::backup) struct Evidence<'a> {
+pub(super) struct Evidence<'a> {
     pub at: Timestamp,
     /// Whether this is a coordinator log, which only the broker writes to.
     pub is_coordinator_log: bool,
@@ -52,28 +52,28 @@ pub(in crate::backup) struct Evidence<'a> {
 
 /// A transaction in the `PrepareCommit` or `PrepareAbort` state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backup) struct Decision {
+pub(super) struct Decision {
     pub epoch: ProducerEpoch,
     /// The time of the decision. The transaction markers are not older.
     pub at: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backup) struct Ongoing {
+pub(super) struct Ongoing {
     pub epoch: ProducerEpoch,
     pub version: TransactionVersion,
 }
 
 /// The broker's clock was set back across the restore point, which makes the point ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backup) struct ClockSetBack {
+pub(super) struct ClockSetBack {
     pub before: Timestamp,
     pub after: Timestamp,
 }
 
 /// Where to truncate a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backup) struct Truncation {
+pub(super) struct Truncation {
     /// The end of the last kept batch; `None` if no batch is kept.
     pub position: Option<LogPosition>,
     /// The number of discarded records.
@@ -90,7 +90,7 @@ pub(in crate::backup) struct Truncation {
 
 /// Finds the truncation point from the batches of a log, which it is given in order.
 #[derive(Debug)]
-pub(in crate::backup) struct TruncationFinder<'a> {
+pub(super) struct TruncationFinder<'a> {
     evidence: Evidence<'a>,
     /// Producers whose decided transaction already has its marker. Their later batches belong to
     /// the next transaction.
