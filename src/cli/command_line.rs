@@ -18,8 +18,8 @@ use highwater_cli_admin::tier::{self, TierCommand};
 use highwater_cli_admin::token::{self, TokenCommand};
 use highwater_cli_admin::user::{self, UserCommand};
 use highwater_cli_admin::{config, dirs, group, topic, txn};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
+use highwater_cli_base::{CommandError, usage};
 use highwater_cli_files::repair::{self, RepairArguments};
 use highwater_cli_files::{backup, check, dump};
 use highwater_cli_records::bench::{self, BenchCommand};
@@ -249,7 +249,7 @@ impl AnyCommand {
             Action::Dump(arguments) => dump::run(&arguments, out),
             Action::Backup(arguments) => backup::run(&arguments, out),
             Action::Restore(arguments) => backup::restore::run(&arguments, out),
-            Action::Dev(_) => Err(CommandError::Usage("dev can only run as a process".to_owned())),
+            Action::Dev(_) => Err(usage("dev can only run as a process")),
             Action::Queue(command) => queue::run(&command, out),
             Action::Acl(command) => acl::run(&command, out),
             Action::User(command) => user::run(&command, out),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, ValueEnum};
 use clap_mangen::Man;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{create_public_directory, write_public};
 
 /// Print a shell completion script
@@ -70,9 +70,8 @@ pub(super) fn man(
     root.build();
     let written = create_public_directory(directory).and_then(|()| write_pages(&root, directory));
     let directory = directory.display();
-    let count = written.map_err(|error| {
-        CommandError::Failed(format!("failed to write manual pages to {directory}: {error}"))
-    })?;
+    let count = written
+        .map_err(|error| failed(format!("failed to write manual pages to {directory}: {error}")))?;
     Ok(writeln!(out, "wrote {} to {directory}", format_count(count, "page"))?)
 }
 

@@ -5,8 +5,8 @@ use std::io::Write;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::table::Table;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::{PostgresUrl, StoreUrl, WalStoreSettings, WalStoreUrl};
 use highwater_env::{self as env, SystemClock, SystemRandom};
 use highwater_storage::remote::{Store, WalStore, check};
@@ -59,7 +59,7 @@ fn check_postgres(url: &PostgresUrl, out: &mut dyn Write) -> Result<(), CommandE
     let status = WalStore::check_postgres(&settings, url, Arc::new(SystemClock::default()));
     let status = status.map_err(|error| {
         let cause = with_password_variable(&error.to_string());
-        CommandError::Failed(format!("{}: {cause}", settings.url))
+        failed(format!("{}: {cause}", settings.url))
     })?;
     let yes_or_no = |is_so| if is_so { "yes" } else { "no" };
     let mut table = Table::new(["property", "value"]);
@@ -83,8 +83,7 @@ fn with_password_variable(message: &str) -> String {
 }
 
 fn check_objects(url: &StoreUrl, out: &mut dyn Write) -> Result<(), CommandError> {
-    let store =
-        Store::open(url).map_err(|error| CommandError::Failed(format!("{url}: {error}")))?;
+    let store = Store::open(url).map_err(|error| failed(format!("{url}: {error}")))?;
     store.report_outages_early();
     let mut table = Table::new(["step", "result", "ms"]);
     let checked = check::run(&store, &SystemRandom, |step, took| {
@@ -95,6 +94,6 @@ fn check_objects(url: &StoreUrl, out: &mut dyn Write) -> Result<(), CommandError
     }
     table.write(out)?;
     out.flush()?;
-    checked.map_err(|failure| CommandError::Failed(format!("{url}: {failure}")))?;
+    checked.map_err(|failure| failed(format!("{url}: {failure}")))?;
     Ok(writeln!(out, "\n{url} can hold tiered topics.")?)
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::datetime::{format_timestamp, parse_duration};
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster};
 use highwater_security::sasl::DelegationToken;
@@ -145,7 +145,7 @@ async fn hmac_of(cluster: &mut Cluster, id: &str) -> Result<Secret, CommandError
     let found = tokens.into_iter().find(|(token, _)| token.id == id);
     // The argument is not repeated, because it may be an HMAC that was given by mistake.
     let unknown = "no delegation token has this id; list yours with `highwater token list`";
-    found.map(|(_, hmac)| hmac).ok_or_else(|| CommandError::Failed(unknown.to_owned()))
+    found.map(|(_, hmac)| hmac).ok_or_else(|| failed(unknown))
 }
 
 fn with_advice(error: ClientError) -> CommandError {
@@ -168,7 +168,7 @@ fn with_advice(error: ClientError) -> CommandError {
         }
         _ => return error.into(),
     };
-    CommandError::Failed(format!("{}\n{advice}", printable(&error.to_string())))
+    failed(format!("{}\n{advice}", printable(&error.to_string())))
 }
 
 fn parse_principal(text: &str) -> Result<Principal, String> {

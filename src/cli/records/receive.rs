@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::process::Signals;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
     Acquired, Backoff, ClientError, Deadline, ShareMember, Topics, Verdict,
@@ -75,12 +75,11 @@ pub fn run(arguments: &ReceiveArguments, out: &mut dyn Write) -> Result<(), Comm
 async fn receive(arguments: &ReceiveArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     if arguments.follow && arguments.ack == Ack::Release {
         let reason = "--ack release with --follow would use up the deliveries of every record";
-        return Err(CommandError::Usage(reason.to_owned()));
+        return Err(usage(reason));
     }
     let mut cluster = arguments.address.cluster().await?;
     let topic = cluster.describe(Topics::Named(&[&arguments.topic])).await?.topics.pop();
-    let topic =
-        topic.ok_or_else(|| CommandError::Failed("the topic is not described".to_owned()))?;
+    let topic = topic.ok_or_else(|| failed("the topic is not described"))?;
     let member = ShareMember::new(cluster, &arguments.group, topic);
     let wanted = arguments.max.unwrap_or(u64::MAX);
     let mut receiver = Receiver { arguments, member, remaining: wanted, out };
@@ -104,7 +103,7 @@ impl Receiver<'_> {
                 Ok(Some(0)) if !follow => break,
                 Ok(Some(_)) => backoff = Backoff::default(),
                 Ok(None) if !follow && assignment.has_passed() => {
-                    return Err(CommandError::Failed("the group assigned no partition".to_owned()));
+                    return Err(failed("the group assigned no partition"));
                 }
                 Err(error) if !follow || !is_recoverable(&error) => return Err(error.into()),
                 Ok(None) | Err(_) => backoff.wait().await,

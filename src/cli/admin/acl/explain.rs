@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use clap::Args;
 use highwater_broker::session::{as_in_acls, needs_dead_letter_sources};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::share::dead_letter_sources;
 use highwater_kafka_client::{Cluster, ConfigResource, Route};
 use highwater_security::acl::{Acl, AclFields, AclIndex, Identity, Operation, Policy, Resource};
@@ -113,9 +113,7 @@ async fn policy(cluster: &mut Cluster) -> Result<Policy, CommandError> {
     let configs = cluster.describe_configs(ConfigResource::Broker(broker)).await?;
     let value = |name: &str| match configs.iter().find(|config| config.name == name) {
         Some(config) => config.value.as_deref().ok_or_else(|| {
-            CommandError::Failed(format!(
-                "the broker does not disclose {name}, on which the decision depends"
-            ))
+            failed(format!("the broker does not disclose {name}, on which the decision depends"))
         }),
         None => Ok(""),
     };

@@ -242,7 +242,7 @@ fn refuse_per_broker_settings(settings: &[(String, String)]) -> Result<(), Comma
         .iter()
         .find(|(key, value)| PER_BROKER_SETTINGS.contains(&key.as_str()) && !value.is_empty());
     conflict.map_or(Ok(()), |(key, _)| {
-        Err(CommandError::Usage(format!("cannot set {key}: each broker needs its own value")))
+        Err(usage(format!("cannot set {key}: each broker needs its own value")))
     })
 }
 

@@ -4,11 +4,11 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::Table;
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{
     Cluster, ClusterDescription, PartitionDescription, Reassignment, TopicDescription, Topics,
 };
@@ -124,7 +124,7 @@ async fn settled(cluster: &mut Cluster) -> Result<ClusterDescription, CommandErr
             fewest = moving;
         }
         if !deadline.wait_for_retry().await {
-            return Err(CommandError::Failed(format!(
+            return Err(failed(format!(
                 "timed out waiting for {} to move; the brokers continue. Repeat the command, or \
                  raise --timeout",
                 format_count(moving as u64, "partition")

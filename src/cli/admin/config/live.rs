@@ -4,11 +4,11 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::{table, without_unit};
 use highwater_kafka_client::{Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ impl Changes {
 pub(super) async fn get(arguments: &GetArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let node = arguments.node.or(cluster.broker_ids().first().copied());
-    let node = node.ok_or_else(|| CommandError::Failed("no broker is alive".to_owned()))?;
+    let node = node.ok_or_else(|| failed("no broker is alive"))?;
     let resource = match arguments.loggers {
         true => ConfigResource::BrokerLogger(node),
         false => ConfigResource::Broker(node),
@@ -171,7 +171,7 @@ pub async fn show(
     let mut entries = cluster.describe_configs(resource).await?;
     if let Some(key) = keys.iter().find(|key| entries.iter().all(|entry| entry.name != **key)) {
         let text = format!("{resource}: unknown setting {key}");
-        return Err(CommandError::Failed(printable(&text).into_owned()));
+        return Err(failed(printable(&text)));
     }
     entries.retain(|entry| keys.is_empty() || keys.contains(&entry.name));
     entries.retain(|entry| !set_only || entry.source != ConfigSource::Default);
@@ -212,7 +212,7 @@ fn name_dynamic_synonym(error: CommandError, changes: &[ConfigChange]) -> Comman
         if error.to_string().contains(key) { table::broker(&format!("{stem}.ms")) } else { None }
     };
     match changes.iter().find_map(in_milliseconds) {
-        Some(setting) => CommandError::Failed(format!("{error}; set {} instead", setting.name)),
+        Some(setting) => failed(format!("{error}; set {} instead", setting.name)),
         None => error,
     }
 }

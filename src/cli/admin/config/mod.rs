@@ -170,7 +170,7 @@ fn explain(arguments: &ExplainArguments, out: &mut dyn Write) -> Result<(), Comm
     if rows == [None, None, None] {
         let hint =
             config::similar(key).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        return Err(CommandError::Usage(format!("unknown setting {key}{hint}")));
+        return Err(usage(format!("unknown setting {key}{hint}")));
     }
     let settings = settings(&arguments.broker)?;
     let none = Overrides::new();
@@ -251,7 +251,7 @@ fn scope_text(row: &Setting) -> String {
 fn check(arguments: &BrokerArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let loaded = arguments.load(&Disk).map_err(usage)?;
     highwater_observe::check_log_filter(&loaded.settings.log_level)
-        .map_err(|error| CommandError::Usage(format!("highwater.log.level: {error}")))?;
+        .map_err(|error| usage(format!("highwater.log.level: {error}")))?;
     check_security(&loaded.settings)?;
     for note in loaded.notes.iter().filter(|note| !note.is_warning()) {
         writeln!(out, "{note}")?;
@@ -269,9 +269,7 @@ fn check_security(settings: &BrokerSettings) -> Result<(), CommandError> {
     app::sasl::check_users(&env, settings).map_err(CommandError::Usage)?;
     let prepared = TlsListeners::new(settings, env.clock).prepare(layers, |_| true);
     prepared.and_then(|_| SaslListeners::load(settings, layers)).map(drop).map_err(
-        |(index, error)| {
-            CommandError::Usage(format!("listener {}: {error}", settings.listeners[index].name))
-        },
+        |(index, error)| usage(format!("listener {}: {error}", settings.listeners[index].name)),
     )
 }
 

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Cluster, PartitionKey, PartitionOutcome};
 
 use super::scope::TopicScope;
@@ -58,7 +58,7 @@ pub(super) async fn delete_offsets(
     }
     table.write(out)?;
     if outcomes.iter().any(|outcome| outcome.refused.is_some()) {
-        return Err(CommandError::Failed("some offsets could not be deleted".to_owned()));
+        return Err(failed("some offsets could not be deleted"));
     }
     Ok(())
 }

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::GroupMember;
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(super) async fn remove(
     let mut members = cluster.describe_group(group).await?.members;
     if let Some(id) = ids.iter().find(|id| !members.iter().any(|member| has_id(member, id))) {
         let text = format!("group {group} has no member {id}");
-        return Err(CommandError::Failed(printable(&text).into_owned()));
+        return Err(failed(printable(&text)));
     }
     members.retain(|member| ids.is_empty() || ids.iter().any(|id| has_id(member, id)));
     if members.is_empty() {

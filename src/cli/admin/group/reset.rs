@@ -10,7 +10,7 @@ use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::datetime::{ago, parse_duration, parse_timestamp};
 use highwater_cli_base::output::table::{Table, optional, printable};
-use highwater_cli_base::{CommandError, failed};
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use highwater_env::{Disk, FileSystem};
 use highwater_kafka::ErrorCode;
@@ -193,7 +193,7 @@ async fn entries_of_group(
         let keys = Vec::from_iter(indexes.into_iter().map(|index| (topic.clone(), index)));
         if keys.is_empty() || !keys.iter().all(|key| committed.contains_key(key)) {
             let text = format!("group {group} lacks committed offsets for {topic}");
-            return Err(CommandError::Failed(printable(&text).into_owned()));
+            return Err(failed(printable(&text)));
         }
         selected.extend(keys);
     }
@@ -210,17 +210,13 @@ async fn entries_of_group(
 
 pub fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
     let name = path.display();
-    let bytes = Disk
-        .read_stream(path, FILE_BYTES_MAX)
-        .map_err(|e| CommandError::Failed(format!("{name}: {e}")))?;
-    let bytes = bytes.ok_or_else(|| CommandError::Usage(format!("{name}: no such file")))?;
+    let bytes =
+        Disk.read_stream(path, FILE_BYTES_MAX).map_err(|e| failed(format!("{name}: {e}")))?;
+    let bytes = bytes.ok_or_else(|| usage(format!("{name}: no such file")))?;
     let entries = csv::read(&bytes, group);
-    let entries = entries.map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;
+    let entries = entries.map_err(|what| usage(format!("{name}: {what}")))?;
     if entries.is_empty() {
-        return Err(CommandError::Usage(format!(
-            "{name} has no offsets for group {}",
-            printable(group)
-        )));
+        return Err(usage(format!("{name} has no offsets for group {}", printable(group))));
     }
     Ok(entries)
 }
@@ -242,7 +238,7 @@ pub(crate) fn check_empty(group: &str, state: &str, members: usize) -> Result<()
     }
     let group = printable(group);
     let members = member_count(members);
-    Err(CommandError::Failed(format!(
+    Err(failed(format!(
         "group {group} is {state} with {members}; stop all members before resetting its offsets. \
          Those of a consumer group that are gone, as after a restore, can be removed with \
          `highwater group remove-members`"
@@ -266,7 +262,7 @@ async fn scope(
     };
     if topics.is_empty() {
         let text = "no topics specified; use --topic TOPIC or --all-topics";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(usage(text));
     }
     let mut all = BTreeSet::new();
     for TopicScope { topic, partitions } in topics {
@@ -289,7 +285,7 @@ async fn current_offsets(
         let Some(log_offsets) = log_offsets.get(&named) else {
             let topic = printable(&named.0);
             let partition = named.1;
-            return Err(CommandError::Failed(format!("{topic}-{partition} does not exist")));
+            return Err(failed(format!("{topic}-{partition} does not exist")));
         };
         let committed = committed.get(&named).copied().flatten();
         let (topic, partition) = named;

@@ -52,9 +52,8 @@ pub struct CopyArguments {
 pub(super) fn run(arguments: &CopyArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
     let CopyArguments { mirror_config, data_dir, from, set } = arguments;
-    let config = MirrorConfig::read(env.files.as_ref(), mirror_config).map_err(|reason| {
-        CommandError::Usage(format!("{}: {}", mirror_config.display(), printable(&reason)))
-    })?;
+    let config = MirrorConfig::read(env.files.as_ref(), mirror_config)
+        .map_err(|reason| usage(format!("{}: {}", mirror_config.display(), printable(&reason))))?;
     check_empty(env.files.as_ref(), data_dir)?;
     let mut blueprint = Blueprint::default();
     set.iter().for_each(|(key, value)| blueprint.set(key, value));
@@ -112,7 +111,7 @@ fn copy_from(position: StartPosition) -> CopyFrom {
 fn check_empty(files: &dyn FileSystem, directory: &Path) -> Result<(), CommandError> {
     let shown = directory.display();
     if directory.to_str().is_none_or(|text| text.contains(',') || text.trim() != text) {
-        return Err(CommandError::Usage(format!("{shown} cannot be the name of a log directory")));
+        return Err(usage(format!("{shown} cannot be the name of a log directory")));
     }
     match files.list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

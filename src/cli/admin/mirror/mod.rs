@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::datetime::parse_timeout;
 use highwater_cli_base::output::format::{OutputArguments, joined, write_json};
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Client, ClientError, Route};
 use highwater_types::error_code::ErrorCode;
 
@@ -146,7 +146,7 @@ async fn call(
     let mut cluster = connection.cluster().await?;
     let mut send = async |client: &mut Client| client.mirror_command(request, wait).await;
     let response = cluster.once(Route::Any, &mut send).await.map_err(|error| match error {
-        ClientError::Closed { .. } => CommandError::Failed(format!(
+        ClientError::Closed { .. } => failed(format!(
             "{}\nThe broker has shut down, or it has no mirror commands. Send them to the \
              Highwater broker that mirrors, not to its source.",
             printable(&error.to_string())

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::share::is_share_config;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource};
@@ -55,7 +55,8 @@ async fn remove_configs(cluster: &mut Cluster, group: &str) -> Result<(), Comman
     if removals.is_empty() {
         return Ok(());
     }
-    cluster.alter_configs(resource, &removals).await.map_err(|error| {
-        CommandError::Failed(format!("the configs of {} remain: {error}", printable(group)))
-    })
+    cluster
+        .alter_configs(resource, &removals)
+        .await
+        .map_err(|error| failed(format!("the configs of {} remain: {error}", printable(group))))
 }

@@ -44,11 +44,11 @@ impl EntityArguments {
     pub(super) fn entity(&self) -> Result<Entity, CommandError> {
         if self.parts().next().is_none() {
             let text = "select whom the quota is for, with --user, --client-id, --ip or a --default- option";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(usage(text));
         }
         if self.user.as_deref() == Some("<default>") {
             let text = "--user takes a name; for the default, use --default-user";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(usage(text));
         }
         Entity::parse(self.parts()).map_err(usage)
     }

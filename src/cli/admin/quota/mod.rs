@@ -118,7 +118,7 @@ async fn set(arguments: &SetArguments) -> Result<Vec<Quota>, CommandError> {
         if !key.applies_to(&entity) {
             let whom =
                 if key == QuotaKey::Connections { "IP addresses" } else { "users and client ids" };
-            return Err(CommandError::Usage(format!("{} is a quota of {whom}", key.name())));
+            return Err(usage(format!("{} is a quota of {whom}", key.name())));
         }
         quotas.push(Quota { entity: entity.clone(), key: key.name().to_owned(), value });
     }

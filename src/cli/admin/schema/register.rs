@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::{CommandError, read_input};
+use highwater_cli_base::{CommandError, read_input, usage};
 use highwater_cli_records::schema::client::escape;
 use highwater_config::decode_commented_text;
 use highwater_env::Disk;
@@ -150,13 +150,13 @@ pub(super) async fn check(
 impl SchemaArguments {
     fn request(&self) -> Result<Value, CommandError> {
         let unreadable = |cause: &dyn std::fmt::Display| {
-            CommandError::Usage(format!("cannot read {}: {cause}", self.file.display()))
+            usage(format!("cannot read {}: {cause}", self.file.display()))
         };
         let bytes = read_input(&Disk, &self.file, SCHEMA_BYTES_MAX as u64);
         let bytes = bytes.map_err(|error| unreadable(&error))?;
         let text = decode_commented_text(&bytes).map_err(|error| unreadable(&error))?;
         let schema_type = select_type(self.schema_type, &self.file, &text)
-            .map_err(|cause| CommandError::Usage(format!("{}: {cause}", self.file.display())))?;
+            .map_err(|cause| usage(format!("{}: {cause}", self.file.display())))?;
         let schema_type = match schema_type {
             SchemaType::Avro => "AVRO",
             SchemaType::Protobuf => "PROTOBUF",

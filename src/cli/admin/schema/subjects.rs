@@ -4,9 +4,9 @@ use std::io::Write;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_records::schema::client::{RegistryClient, escape, type_of};
 use serde_json::{Value, json};
 
@@ -135,7 +135,7 @@ pub(super) async fn delete(
     let client = shared.client()?;
     let config = client.try_call("GET", &format!("/config/{}", escape(subject)), None).await?;
     if let Some(target) = config.unwrap_or_default()["alias"].as_str() {
-        return Err(CommandError::Failed(format!(
+        return Err(failed(format!(
             "{} is an alias of {}, whose versions would be deleted; name that subject, or remove the alias",
             printable(subject),
             printable(target)

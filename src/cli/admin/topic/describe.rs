@@ -9,7 +9,7 @@ use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::format::{OutputArguments, joined};
 use highwater_cli_base::output::human::{format_count, format_size};
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_cli_base::{CommandError, whole_name_pattern};
+use highwater_cli_base::{CommandError, failed, whole_name_pattern};
 use highwater_kafka_client::{Cluster, OffsetAt, PartitionDescription, TopicDescription, Topics};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
@@ -100,7 +100,7 @@ async fn list_sizes(
     output.write(out, || objects.into(), |out| table.write(out))?;
     match directories.iter().find(|directory| directory.offline) {
         None => Ok(()),
-        Some(directory) => Err(CommandError::Failed(format!(
+        Some(directory) => Err(failed(format!(
             "the sizes leave out the log directory {}, which is offline",
             printable(&directory.path)
         ))),

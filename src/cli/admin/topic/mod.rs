@@ -9,7 +9,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_cli_base::connect::{self, ConnectionArguments};
-use highwater_cli_base::{CommandError, whole_name_pattern};
+use highwater_cli_base::{CommandError, failed, usage, whole_name_pattern};
 use highwater_config::without_unit;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, NewTopic, Topics};
@@ -130,7 +130,7 @@ async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), 
     for (key, value) in &arguments.set {
         let value = without_unit(key, value);
         if configs.iter().any(|(other_key, other)| other_key == key && *other != value) {
-            return Err(CommandError::Usage(format!("--set gives {key} two values; keep one")));
+            return Err(usage(format!("--set gives {key} two values; keep one")));
         }
         configs.push((key.clone(), value));
     }
@@ -182,7 +182,7 @@ async fn matching_topics(
     let mut topics = cluster.describe(Topics::All).await?.topics;
     topics.retain(|topic| !topic.internal && pattern.is_match(&topic.name));
     if topics.is_empty() {
-        return Err(CommandError::Failed("the pattern matches no topic's whole name".to_owned()));
+        return Err(failed("the pattern matches no topic's whole name"));
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics.into_iter().map(|topic| topic.name).collect())

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_records::consume::consumer::{
     OffsetRange, StartPosition, offset_ranges, select_partitions,
 };
@@ -85,7 +85,7 @@ fn check_offset(arguments: &TrimArguments, ranges: &[OffsetRange]) -> Result<(),
     let StartPosition::Offset(offset) = arguments.before else { return Ok(()) };
     match ranges.iter().find(|range| range.high_watermark.get() < offset) {
         None => Ok(()),
-        Some(range) => Err(CommandError::Failed(format!(
+        Some(range) => Err(failed(format!(
             "offset {offset} is out of range: {}-{} ends at {}; select partitions with \
              --partition, or use --before end",
             arguments.name, range.partition, range.high_watermark

@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{ActiveProducer, Cluster};
 use highwater_types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
@@ -81,7 +81,7 @@ async fn marker_from_start_offset(
     let begins = |active: &&ActiveProducer| start.is_some() && active.transaction_start == start;
     let Some(active) = producers.iter().find(begins) else {
         let offset = start.map(|start| start.to_string()).unwrap_or_default();
-        return Err(CommandError::Failed(format!(
+        return Err(failed(format!(
             "no open transaction in {topic}-{partition} starts at offset {offset}\n\
              `highwater txn producers --topic {topic} --partition {partition}` lists the open \
              transactions."

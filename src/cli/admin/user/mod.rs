@@ -10,7 +10,7 @@ use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_cli_base::{CommandError, connect, usage};
+use highwater_cli_base::{CommandError, connect, failed, usage};
 use highwater_env::{self as env, SystemRandom};
 use highwater_kafka_client::CredentialChange;
 use highwater_security::sasl::scram::{SaltedPassword, ScramMechanism};
@@ -113,7 +113,7 @@ async fn create(arguments: &PasswordArguments) -> Result<(), CommandError> {
     let password = arguments.password()?;
     let mut store = arguments.store.open().await?;
     if !store.describe(Some(name)).await?.is_empty() {
-        return Err(CommandError::Failed(format!(
+        return Err(failed(format!(
             "user {} exists; change it with `highwater user set-password`",
             printable(name)
         )));
@@ -150,7 +150,7 @@ async fn credentials(
 ) -> Result<Vec<(ScramMechanism, i32)>, CommandError> {
     store.describe(Some(name)).await?.remove(name).ok_or_else(|| {
         let name = printable(name);
-        CommandError::Failed(format!("no such user: {name}; list them with `highwater user list`"))
+        failed(format!("no such user: {name}; list them with `highwater user list`"))
     })
 }
 
@@ -159,9 +159,9 @@ impl PasswordArguments {
         if let Some(path) = &self.password_file {
             return read_secret(path).map_err(CommandError::Usage);
         }
-        env::variable(PASSWORD_VARIABLE).map(Secret::from).ok_or_else(|| {
-            CommandError::Usage(format!("give --password-file or set {PASSWORD_VARIABLE}"))
-        })
+        env::variable(PASSWORD_VARIABLE)
+            .map(Secret::from)
+            .ok_or_else(|| usage(format!("give --password-file or set {PASSWORD_VARIABLE}")))
     }
 
     /// Sets `password` for the requested mechanism, or else for each of `defaults`.

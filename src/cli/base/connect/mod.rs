@@ -24,10 +24,10 @@ use self::properties::{Origins, PropertyFlags};
 #[cfg(feature = "gateway")]
 use self::registry::RegistryProperties;
 use self::security::SecurityFlags;
-use super::CommandError;
 use super::datetime::parse_timeout;
 use super::output::format::OutputArguments;
 use super::output::table::printable;
+use super::{CommandError, failed, usage};
 
 /// The heading in `--help` of the options that secure a connection.
 pub const HEADING: &str = "TLS, SASL and profiles";
@@ -96,7 +96,7 @@ impl Connection {
             ClientError::Closed { .. } if security.login.is_none() => {
                 let tls = if security.tls.is_none() { "TLS (--tls) or " } else { "" };
                 let advice = format!("The listener may require {tls}a login (--sasl-user).");
-                CommandError::Failed(format!("{}\n{advice}", printable(&error.to_string())))
+                failed(format!("{}\n{advice}", printable(&error.to_string())))
             }
             error => error.into(),
         })
@@ -110,7 +110,7 @@ impl ConnectionArguments {
 
     /// Reads the files that the options name, which may be pipes. Blocks.
     pub fn resolve(&self) -> Result<Connection, CommandError> {
-        self.read().map_err(|text| CommandError::Usage(printable(&text).into()))
+        self.read().map_err(|text| usage(printable(&text)))
     }
 
     /// True if a flag, rather than a variable or the default, names the cluster.

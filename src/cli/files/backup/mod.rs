@@ -37,13 +37,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::datetime::{format_timestamp, parse_duration, parse_timeout};
 use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{DiskSpace, Env, FileSystem, raise_descriptor_limit};
 
 use self::archive::ArchiveWriter;
@@ -206,14 +206,14 @@ pub fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<(), Comma
     let is_stream = arguments.archive == Path::new(STANDARD_STREAM);
     match arguments.keep {
         Some(_) if is_stream => {
-            return Err(CommandError::Usage("--keep needs a directory".to_owned()));
+            return Err(usage("--keep needs a directory"));
         }
         Some(keep) => return series::run(&env, arguments, keep, out),
         None => {}
     }
     if is_stream && io::stdout().is_terminal() {
         let text = "refusing to write an archive to a terminal; specify a file or use a pipe";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(usage(text));
     }
     let manifest = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
     report(arguments, &manifest, out)
@@ -232,7 +232,7 @@ fn report(
     }
     if !manifest.problems.is_empty() && (arguments.strict || !arguments.incomplete) {
         let text = "the archive was written, but its source has missing or damaged logs";
-        return Err(CommandError::Failed(text.to_owned()));
+        return Err(failed(text));
     }
     Ok(())
 }

@@ -10,11 +10,11 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::{format_timestamp, parse_timestamp};
 use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, usage};
 use highwater_env::{Env, File, FileSystem, OpenMode, write_atomically};
 use highwater_metadata::log::rewind::skip_ids;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
@@ -82,7 +82,7 @@ pub struct RestoreArguments {
 pub fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     if arguments.archive == Path::new(STANDARD_STREAM) {
         let text = "cannot restore from standard input; save the archive to a file first";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(usage(text));
     }
     let env = Env::system();
     let archive =

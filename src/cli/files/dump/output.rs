@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 
 use super::DumpArguments;
 use super::entry::Entry;
@@ -109,7 +109,7 @@ impl<'a> Output<'a> {
     pub fn finish(self, files: usize) -> Result<(), CommandError> {
         if self.problems > 0 {
             let problems = format_count(self.problems, "problem");
-            return Err(CommandError::Failed(format!("{problems} in {files} files")));
+            return Err(failed(format!("{problems} in {files} files")));
         }
         if self.only_problems {
             note(&format!("no problems in {}", format_count(files as u64, "file")));

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{EntryKind, FileSystem};
 use highwater_metadata::log::quorum_state;
 use highwater_storage::{Checkpoint, CleanShutdown, DirectoryName, MetaProperties};
@@ -56,10 +56,7 @@ pub(super) fn find(
         } else if matches!(files.stat(path), Ok(Some(_))) {
             found.push(classify(path));
         } else {
-            return Err(CommandError::Usage(format!(
-                "{}: no such file or directory",
-                path.display()
-            )));
+            return Err(usage(format!("{}: no such file or directory", path.display())));
         }
     }
     Ok(found)
@@ -73,7 +70,7 @@ fn collect_directory(
 ) -> Result<(), CommandError> {
     let mut entries = files
         .list(directory)
-        .map_err(|e| CommandError::Failed(format!("cannot read {}: {e}", directory.display())))?;
+        .map_err(|e| failed(format!("cannot read {}: {e}", directory.display())))?;
     entries.sort_by(|a, b| {
         (a.kind == EntryKind::Directory, &a.name).cmp(&(b.kind == EntryKind::Directory, &b.name))
     });

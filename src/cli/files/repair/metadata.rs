@@ -28,8 +28,7 @@ impl Repair<'_> {
         };
         let plans: Result<Vec<_>, _> =
             self.arguments.strategies_to_show().into_iter().map(read).collect();
-        let unrepairable =
-            |cause| CommandError::Failed(format!("the metadata log cannot be repaired: {cause}"));
+        let unrepairable = |cause| failed(format!("the metadata log cannot be repaired: {cause}"));
         let mut plans = plans.map_err(unrepairable)?;
         // The lost records may have created `_schemas`, or set an earlier gap.
         for (_, salvage) in plans.iter_mut().filter(|(_, salvage)| !salvage.lost.is_empty()) {

@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::format::joined;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, FileLock, FileSystem, Overlay};
 use highwater_storage::LOCK_FILE;
@@ -107,10 +107,10 @@ pub fn run(
     if arguments.execute && arguments.strategy().is_none() && !arguments.recreate {
         let text = "--execute requires --drop-damaged, --truncate or --recreate. Without \
                     --execute the command shows what each would lose";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(usage(text));
     }
     if let Some(id) = arguments.commit.iter().find(|id| arguments.abort.contains(id)) {
-        return Err(CommandError::Usage(format!("producer {id} has both --commit and --abort")));
+        return Err(usage(format!("producer {id} has both --commit and --abort")));
     }
     let mut node = arguments.node.clone();
     node.set.push(allow_unenforced_acls());
@@ -186,7 +186,7 @@ impl Repair<'_> {
             (_, true) if repaired == damaged => {
                 self.print_line(&format!("Repaired logs: {repaired}."))
             }
-            (_, true) => Err(CommandError::Failed(format!(
+            (_, true) => Err(failed(format!(
                 "{repaired} of {damaged} damaged logs were repaired; see above for the others"
             ))),
         }
@@ -260,9 +260,9 @@ fn lock_all(
     let lock = |directory: &PathBuf| {
         let path = directory.join(LOCK_FILE);
         let is_new = matches!(files.stat(&path), Ok(None));
-        let lock = files.lock(&path).map_err(|error| {
-            CommandError::Failed(format!("{error}: stop the broker before running repair"))
-        })?;
+        let lock = files
+            .lock(&path)
+            .map_err(|error| failed(format!("{error}: stop the broker before running repair")))?;
         Ok(DirectoryLock { created: is_new.then(|| (Arc::clone(files), path)), _lock: lock })
     };
     directories.into_iter().map(lock).collect()

@@ -8,7 +8,7 @@ use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{
     Broker, CONSUMER_OFFSETS, MissingLog, SHARE_GROUP_STATE, StoredLog, TRANSACTION_STATE,
 };
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Env, Overlay};
 use highwater_log::SKIPPED_OFFSETS;
 use highwater_log::repair::{LostFirings, Survey, survey};
@@ -61,9 +61,7 @@ impl Repair<'_> {
         let names = [names, unavailable.iter().map(|(name, _)| name.clone()).collect()].concat();
         let is_unknown = |named: &&String| *named != METADATA_DIRECTORY && !names.contains(named);
         if let Some(unknown) = self.arguments.partitions.iter().find(is_unknown) {
-            return Err(CommandError::Failed(format!(
-                "this node has no log for partition {unknown:?}"
-            )));
+            return Err(failed(format!("this node has no log for partition {unknown:?}")));
         }
         for log in &mut stored {
             log.rules = log.rules.reaching(Offset::new(self.arguments.next_offset.unwrap_or(0)));
@@ -129,11 +127,11 @@ impl Repair<'_> {
         )?;
         if self.arguments.execute && self.arguments.strategy().is_none() {
             let text = "the journal must be repaired first: use --drop-damaged or --truncate";
-            return Err(CommandError::Failed(text.to_owned()));
+            return Err(failed(text));
         }
-        preflight.salvage_journal(&self.files, directory).map_err(|error| {
-            CommandError::Failed(format!("the repair failed and can be retried: {error}"))
-        })?;
+        preflight
+            .salvage_journal(&self.files, directory)
+            .map_err(|error| failed(format!("the repair failed and can be retried: {error}")))?;
         if self.arguments.execute {
             self.finish_log(Ok(Vec::new()))?;
         }
@@ -382,5 +380,5 @@ impl Repair<'_> {
 }
 
 fn startup_failure(error: StartError) -> CommandError {
-    CommandError::Failed(format!("startup would fail: {error}"))
+    failed(format!("startup would fail: {error}"))
 }

@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::format_timestamp;
 use highwater_cli_base::output::format::Format;
+use highwater_cli_base::{CommandError, usage};
 use highwater_types::PartitionIndex;
 
 use super::template::Template;
@@ -76,7 +76,7 @@ impl LineFormat {
         if self.json || self.output.is_some() || self.format.is_some() || !self.print.is_empty() {
             let text =
                 "a template cannot be used with --json, --output, --print or another template";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(usage(text));
         }
         self.format = Some(template);
         Ok(())

@@ -13,9 +13,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_kafka_client::{Cluster, FetchFrom, GroupType, Subscription, Topics};
 use highwater_log::Isolation;
 use highwater_types::Offset;
@@ -167,7 +167,7 @@ pub fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), Comm
     // An age must not move while the partitions are read.
     arguments.until = arguments.until.map(|until| until.time().map_or(until, StartPosition::Time));
     if arguments.until.is_some_and(|until| until.is_before(arguments.from)) {
-        return Err(CommandError::Usage("--until is before --from".to_owned()));
+        return Err(usage("--until is before --from"));
     }
     connect::run(consume(&arguments, out))
 }
@@ -255,7 +255,7 @@ fn check_offset(
     if offset <= longest.high_watermark.get() {
         return Ok(());
     }
-    Err(CommandError::Failed(format!(
+    Err(failed(format!(
         "offset {offset} is out of range: {topic}-{} ends at {}, the highest end offset of the \
          selected partitions",
         longest.partition, longest.high_watermark

@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_broker::redrive::{
     Access, Chunk, Location, Position, Read, Refusal, TRANSACTION_TIMEOUT_MS, Target,
 };
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
@@ -69,11 +69,10 @@ impl ClusterAccess {
     ) -> Result<(), CommandError> {
         let Location { topic, partition, offset } = at;
         let offset = CommittedOffset { topic, partition, offset, leader_epoch: LeaderEpoch::NONE };
-        transactions.commit_offset(&mut self.cluster, &group_id, &offset).await.map_err(
-            |error| {
-                CommandError::Failed(format!("cannot save the position of the redrive: {error}"))
-            },
-        )?;
+        transactions
+            .commit_offset(&mut self.cluster, &group_id, &offset)
+            .await
+            .map_err(|error| failed(format!("cannot save the position of the redrive: {error}")))?;
         if chunk.letters.is_empty() {
             return Ok(());
         }
@@ -88,7 +87,7 @@ impl ClusterAccess {
         });
         if let Err(error) = sender.send(&Vec::from_iter(lines)).await {
             let source = &chunk.letters[sender.first_unwritten.unwrap_or(0) as usize].source;
-            return Err(CommandError::Failed(format!(
+            return Err(failed(format!(
                 "cannot redrive {source}: {error}\nUse --to with a topic that accepts it, or \
                  --codec if it is too large."
             )));

@@ -10,9 +10,9 @@ use std::io::Write;
 use clap::{Args, Subcommand, ValueEnum};
 use highwater_broker::redrive::{Cause, DeadLetterTopic, Filter};
 use highwater_broker::topics::Mode;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::share::{DEAD_LETTER_TOPIC, dead_letter_topic, own_dead_letter_topic};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, Topics};
@@ -107,7 +107,7 @@ impl GroupArguments {
         let topic = match &self.dlq {
             Some(topic) => topic.clone(),
             None => topic_of(&mut cluster, group).await?.ok_or_else(|| {
-                CommandError::Failed(format!(
+                failed(format!(
                     "group {group:?} has no errors.deadletterqueue.topic.name; name the topic \
                      with --dlq"
                 ))

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use highwater_broker::key_placement::{KeyPlacement, KeySample};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::{Progress, note};
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::DELIVERY_MODE;
 use highwater_env::{Clock, Random, SystemClock, SystemRandom};
 use highwater_kafka::ErrorCode;
@@ -202,9 +202,7 @@ impl<'a> Sender<'a> {
         }
         self.key_placement.partition_of(key, line.value, self.partitions.len()).map_err(|cause| {
             let number = line.number;
-            CommandError::Failed(format!(
-                "line {number}: {cause}; use --partition or --partitioner"
-            ))
+            failed(format!("line {number}: {cause}; use --partition or --partitioner"))
         })
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::format_timestamp;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{Acks, Producer};
 use highwater_log::schedule::headers::SCHEDULE_OFFSET;
@@ -35,7 +35,7 @@ pub(super) async fn cancel(
         let detail = others
             .first()
             .map_or_else(String::new, |record| format!(" (its state: {})", record.state));
-        return Err(CommandError::Failed(format!("no such record is pending in {topic}{detail}")));
+        return Err(failed(format!("no such record is pending in {topic}{detail}")));
     }
     let mut producer = Producer::new(cluster, topic, Acks::All).await?;
     for record in pending {

@@ -7,9 +7,9 @@ mod list;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_config::{Delivery, ScheduleSettings};
 use highwater_kafka_client::{Cluster, ConfigResource, Topics};
 use highwater_log::{ScheduleSelection, Scheduled};
@@ -89,7 +89,7 @@ impl RecordArguments {
         let described = cluster.describe(Topics::Named(&[topic])).await?;
         let Some(settings) = schedule_settings(cluster, topic).await? else {
             let topic = printable(topic);
-            return Err(CommandError::Failed(format!(
+            return Err(failed(format!(
                 "{topic} is not a schedule topic: it lacks highwater.delivery.mode=schedule"
             )));
         };

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::Connection;
 use highwater_cli_base::connect::registry::RegistryLogin;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{self as env, Clock, SystemClock};
 use highwater_kafka_client::Topics;
 use highwater_security::ClientSecurity;
@@ -164,9 +164,7 @@ impl RegistryClient {
         let place = self.endpoint.authority();
         let cause = printable(cause);
         let advice = "Start the broker with --gateway, or give its address with --registry URL.";
-        CommandError::Failed(format!(
-            "cannot use the schema registry at {place}: {cause}\n{advice}"
-        ))
+        failed(format!("cannot use the schema registry at {place}: {cause}\n{advice}"))
     }
 }
 

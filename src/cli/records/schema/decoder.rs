@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, ValueEnum};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::Connection;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, usage};
 use highwater_gateway_schema::payload::{Encoding, Payload, PayloadFormat, Registered, Rendered};
 use highwater_layouts::InternalTopic;
 use highwater_records::schema_id::RecordPart;
@@ -63,7 +63,7 @@ impl DecodeArguments {
     ) -> Result<Option<RecordDecoder>, CommandError> {
         if self.decode.is_empty() && !self.formats.is_given() {
             let message = "--registry needs --decode, --readable or a format";
-            let unused = |_| Err(CommandError::Usage(message.to_owned()));
+            let unused = |_| Err(usage(message));
             return self.registry.registry.as_ref().map_or(Ok(None), unused);
         }
         let schemas = Schemas::new(Ok(self.registry.client(connection)?));

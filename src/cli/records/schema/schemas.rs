@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
-use highwater_cli_base::{CommandError, usage};
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_gateway_registry::states_doubt;
 use highwater_gateway_schema::payload::Registered;
 use highwater_gateway_schema::{Format, REFERENCES_MAX, Reference, Schema};
@@ -92,7 +92,7 @@ impl Schemas {
         if let Ok((_, read)) = self.fetch_root(&wanted).await?
             && !means_the_same(&read, &latest)
         {
-            return Err(CommandError::Failed(format!(
+            return Err(failed(format!(
                 "consumers would take the id {id} of {subject} for the schema of another context; \
                  register a version whose id no other context has"
             )));

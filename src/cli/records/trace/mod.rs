@@ -7,11 +7,11 @@ use std::io::{self, Write};
 
 use clap::Args;
 use highwater_broker::redrive::{Letter, Location, is_redriven};
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::datetime::format_timestamp;
 use highwater_cli_base::output::format::OutputArguments;
 use highwater_cli_base::output::table::{Table, optional};
+use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_log::{ScheduleSelection, Scheduled};
 use highwater_types::{Offset, PartitionIndex};
@@ -84,7 +84,7 @@ async fn read(
     let mut reader = RangeReader::open(cluster, &at.topic, at.partition).await?;
     let end = reader.remaining.end;
     if at.offset >= end {
-        return Err(CommandError::Failed(format!("{at} does not exist: the end offset is {end}")));
+        return Err(failed(format!("{at} does not exist: the end offset is {end}")));
     }
     if at.offset < reader.remaining.start {
         return Ok(Err("deleted"));

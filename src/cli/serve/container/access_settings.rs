@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Origin, PropertiesFile, parse_properties};
 use highwater_env::{FileSystem, write_atomically};
 
@@ -67,9 +67,8 @@ impl<'a> AccessSettings<'a> {
         }
         recorded.extend(written);
         let text = format!("{HEADER}{}\n", serde_json::json!(recorded));
-        write_atomically(self.files, &self.path, text.as_bytes()).map_err(|error| {
-            CommandError::Failed(format!("failed to write {}: {error}", self.path.display()))
-        })
+        write_atomically(self.files, &self.path, text.as_bytes())
+            .map_err(|error| failed(format!("failed to write {}: {error}", self.path.display())))
     }
 
     /// Fails unless `settings`, which were loaded from `file` and the variables, have what is
@@ -90,7 +89,7 @@ impl<'a> AccessSettings<'a> {
             let Some(missing) = effective.missing(&Intentions::of(text), &recorded) else {
                 continue;
             };
-            return Err(CommandError::Usage(format!(
+            return Err(usage(format!(
                 "{} names {missing}, but no init script has set it; give the container that \
                  setting as a variable, or remove it from that file. To run the scripts again, \
                  remove {MARKER}",
@@ -102,7 +101,7 @@ impl<'a> AccessSettings<'a> {
 
     fn recorded(&self) -> Result<Settings, CommandError> {
         let unreadable = |cause: &dyn std::fmt::Display| {
-            CommandError::Failed(format!(
+            failed(format!(
                 "failed to read the settings of init scripts in {}: {cause}; check that the \
                  broker still has them, and delete the file",
                 self.path.display()
@@ -142,7 +141,7 @@ impl Effective<'_> {
             (_, Some((path, _))) => format!("the broker reads {}, which lacks it", path.display()),
             (_, None) => "the broker reads no configuration file".to_owned(),
         };
-        Err(CommandError::Usage(format!(
+        Err(usage(format!(
             "an init script has set {}={}, but {cause}; give the container that value as a \
              variable, or remove it from the script and delete {RECORD}",
             key.escape_debug(),

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{self as env, FileSystem, write_atomically};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -137,7 +137,7 @@ impl Bash<'_> {
         bash.envs(paths.clone()).env(REPORT_VARIABLE, &report);
         let status = bash.status().map_err(failure)?;
         if !status.success() {
-            return Err(CommandError::Failed(format!("{} failed: {status}", name.display())));
+            return Err(failed(format!("{} failed: {status}", name.display())));
         }
         let inherited = BTreeMap::from_iter(env::variables().into_iter().chain(paths));
         let bytes = self.files.read_stream(&report, REPORT_BYTES_MAX).map_err(failure)?;
@@ -160,7 +160,7 @@ fn temporary_directory() -> io::Result<TempDir> {
 }
 
 fn failure(name: &Path, error: &io::Error) -> CommandError {
-    CommandError::Failed(format!("failed to run {} with bash: {error}", name.display()))
+    failed(format!("failed to run {} with bash: {error}", name.display()))
 }
 
 fn appends_to_conf_file(script: &str) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{FileSystem, write_atomically};
 use highwater_types::Timestamp;
 
@@ -67,7 +67,7 @@ impl<'a> InitScripts<'a> {
         let entries = match files.list(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries.map_err(|error| {
-                CommandError::Failed(format!("failed to list {}: {error}", directory.display()))
+                failed(format!("failed to list {}: {error}", directory.display()))
             })?,
         };
         let mut scripts = Vec::new();
@@ -201,7 +201,7 @@ impl<'a> InitScripts<'a> {
         } else {
             return Ok(());
         };
-        Err(CommandError::Usage(format!("{} {cause}", path.display())))
+        Err(usage(format!("{} {cause}", path.display())))
     }
 
     fn is_current(&self, marker: &Marker) -> bool {

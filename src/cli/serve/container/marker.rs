@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{FileSystem, write_atomically};
 use highwater_storage::checksum::crc32c;
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ impl Marker {
         let json = serde_json::to_string(self).map_err(std::io::Error::from);
         json.and_then(|json| write_atomically(files, &path, format!("{HEADER}{json}\n").as_bytes()))
             .map_err(|error| {
-                CommandError::Failed(format!(
+                failed(format!(
                     "failed to record in {} that the init scripts have run: {error}; mount a \
                      writable volume or a tmpfs at /bitnami/kafka",
                     path.display()

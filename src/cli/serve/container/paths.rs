@@ -5,7 +5,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::FILE_BYTES_MAX;
 use highwater_env::FileSystem;
 
@@ -133,7 +133,7 @@ pub(super) fn choose_config(
     let content = |path: &Path| files.read_stream(path, FILE_BYTES_MAX).ok();
     match others.iter().find(|other| content(other) != content(first)) {
         None => Ok(Some(first.clone())),
-        Some(other) => Err(CommandError::Usage(format!(
+        Some(other) => Err(usage(format!(
             "both {} and {} have settings, and only one file is read; merge them, or choose one \
              with --config",
             first.display(),
@@ -188,7 +188,7 @@ pub(super) fn choose_data_dir(
     let with_data: Vec<&str> =
         mounted.iter().copied().chain([DEFAULT_DATA_DIR]).filter(has_data).collect();
     if with_data.len() > 1 {
-        return Err(CommandError::Usage(format!(
+        return Err(usage(format!(
             "found a node's data in each of {}; set KAFKA_LOG_DIRS to the directory to use",
             with_data.join(", ")
         )));

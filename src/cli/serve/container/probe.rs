@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
-use highwater_cli_base::{CommandError, connect};
+use highwater_cli_base::{CommandError, connect, failed, usage};
 use highwater_config::{BrokerSettings, resolve_client_placeholders};
 use highwater_env::{self as env, Env, FileSystem, OpenMode};
 use highwater_kafka_client::{Backoff, Client, ClientError, Connect, Topics};
@@ -172,20 +172,17 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
         published => OwnBroker::named().unwrap_or(published),
     };
     let address = match broker {
-        OwnBroker::Starting => return Err(CommandError::Failed("the broker is starting".into())),
+        OwnBroker::Starting => return Err(failed("the broker is starting")),
         OwnBroker::Secure(address) => {
-            return TcpStream::connect(&address).map(drop).map_err(|error| {
-                CommandError::Failed(format!("cannot connect to {address}: {error}"))
-            });
+            return TcpStream::connect(&address)
+                .map(drop)
+                .map_err(|error| failed(format!("cannot connect to {address}: {error}")));
         }
         OwnBroker::Plaintext(address) => address,
         OwnBroker::Unknown => DEFAULT_ADDRESS.to_owned(),
     };
     connect::run(async {
-        count_brokers(&address, &ClientSecurity::default())
-            .await
-            .map(drop)
-            .map_err(|e| CommandError::Failed(e.to_string()))
+        count_brokers(&address, &ClientSecurity::default()).await.map(drop).map_err(failed)
     })
 }
 
@@ -196,17 +193,16 @@ pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandEr
         OwnBroker::Plaintext(address) => return Ok(address),
         OwnBroker::Unknown => "no broker runs in this container",
         OwnBroker::Starting => {
-            return Err(CommandError::Usage(
+            return Err(usage(
                 "Highwater does not use ZooKeeper, and the broker of this container is not ready. \
                  Run the command with --bootstrap-server once it is. Until then, only \
                  KAFKA_CREATE_TOPICS creates topics, and KAFKA_CLIENT_USERS or CUSTOM_INIT_SCRIPT \
-                 SCRAM users"
-                    .to_owned(),
+                 SCRAM users",
             ));
         }
         OwnBroker::Secure(_) => "the broker of this container has no plaintext listener",
     };
-    Err(CommandError::Usage(format!(
+    Err(usage(format!(
         "Highwater does not use ZooKeeper, and {cause}. Name a broker in place of ZooKeeper, or in \
          HIGHWATER_BROKER. To create users before the first start, set KAFKA_CLIENT_USERS and \
          KAFKA_CLIENT_PASSWORDS on the broker"
@@ -230,14 +226,12 @@ pub(super) fn cub(env: &Env) -> Result<(), CommandError> {
                 Ok(found) if found >= brokers => return Ok(()),
                 Ok(found) => format!("expected {brokers} brokers but found {found}"),
                 Err(error) if error.is_rejected_client() => {
-                    return Err(CommandError::Failed(error.to_string()));
+                    return Err(failed(error));
                 }
                 Err(error) => error.to_string(),
             };
             if env.clock.monotonic() >= deadline {
-                return Err(CommandError::Failed(format!(
-                    "not ready after {timeout} s: {problem}"
-                )));
+                return Err(failed(format!("not ready after {timeout} s: {problem}")));
             }
             backoff.wait().await;
         }

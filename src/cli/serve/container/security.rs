@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{BrokerSettings, FILE_BYTES_MAX, Listener, Origin, SecurityProtocol};
 use highwater_env::FileSystem;
 
@@ -67,7 +67,7 @@ impl Expectations {
         if !self.allows_plaintext
             && let Some(listener) = settings.listeners.iter().find(|one| is_plaintext(one))
         {
-            return Err(CommandError::Usage(format!(
+            return Err(usage(format!(
                 "ALLOW_PLAINTEXT_LISTENER forbids plaintext, which the listener {} uses; set it \
                  to yes, or give that listener another security protocol",
                 listener.name
@@ -88,7 +88,7 @@ impl Expectations {
         if has_chosen_listeners(settings) {
             return Ok(Some(problem));
         }
-        Err(CommandError::Usage(format!(
+        Err(usage(format!(
             "{problem}; set KAFKA_LISTENERS, for example to SASL_SSL://:9092, or to \
              PLAINTEXT://:9092 to allow anonymous access"
         )))
@@ -135,7 +135,7 @@ pub(super) fn translate_secrets(
         let variable = format!("KAFKA_SSL_{subject}_CREDENTIALS");
         if let Some(name) = variables.take(&variable) {
             let password = read_text(files, &below(&secrets, &name))
-                .map_err(|reason| CommandError::Usage(format!("{variable}: {reason}")))?;
+                .map_err(|reason| usage(format!("{variable}: {reason}")))?;
             variables.set_default(&format!("SSL_{subject}_PASSWORD"), password);
         }
     }
@@ -150,7 +150,7 @@ pub(super) fn read_variable_files(
     for name in READ_FROM_FILES {
         if let Some(path) = variables.take(&format!("{name}_FILE")) {
             let text = read_text(files, Path::new(&path))
-                .map_err(|reason| CommandError::Usage(format!("{name}_FILE: {reason}")))?;
+                .map_err(|reason| usage(format!("{name}_FILE: {reason}")))?;
             variables.set(name, text.trim_end_matches(['\r', '\n']).to_owned());
         }
     }

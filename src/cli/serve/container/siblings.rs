@@ -2,7 +2,7 @@
 //! records as a cluster of its own, and consumers would get some of them without any error.
 
 use highwater_broker::topics::TopicSpec;
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{Layers, Loaded, Note, SEVERAL_BROKERS, host_of, is_loopback};
 
 use super::start::warn;
@@ -52,7 +52,7 @@ impl Siblings {
         let replicas = if has_zookeeper { replicas(loaded, topics) } else { None };
         let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
         if let Some(evidence) = self.other_controller(loaded).or(replicas) {
-            return Err(CommandError::Usage(format!(
+            return Err(usage(format!(
                 "{evidence}, so this container is part of a Kafka cluster, but each container \
                  would be a separate cluster. If this is the only one, change that setting. \
                  {SEVERAL_BROKERS}"

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_broker::Broker;
 use highwater_broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::{CommandError, failed};
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env as env;
 use highwater_metadata::ChangeError;
 
@@ -24,7 +24,7 @@ pub(super) fn take_from(variables: &mut Variables) -> Result<Vec<TopicSpec>, Com
     let entries = list.split(|c| separators.contains(c)).map(str::trim);
     let parse_or_explain = |entry| {
         parse(entry).ok_or_else(|| {
-            CommandError::Usage(format!(
+            usage(format!(
                 "{VARIABLE}: {entry:?} is not NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]] with \
                  positive numbers"
             ))
@@ -95,7 +95,7 @@ pub(super) async fn create(
             Ok(_) | Err(ChangeError::Failed(CreateTopicError::Exists(_))) => {}
             Err(error) => {
                 let text = format!("{VARIABLE}: failed to create {}: {error}", outcome.name);
-                return Err(CommandError::Failed(printable(&text).into_owned()));
+                return Err(failed(printable(&text)));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{BrokerSettings, Layers, Listener};
 use highwater_env::{FileSystem, Random};
 use highwater_security::sasl::has_server_section;
@@ -113,7 +113,7 @@ fn take_clients(variables: &mut Variables) -> Result<Vec<User>, CommandError> {
         let default = (!passwords.is_empty()).then(|| DEFAULT_NAME.to_owned());
         let names = split(variables.take(of_names).or(default));
         if names.len() != passwords.len() {
-            return Err(CommandError::Usage(format!(
+            return Err(usage(format!(
                 "{of_names} has {} entries and {of_passwords} has {}; give each user a password",
                 names.len(),
                 passwords.len()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cli_base::CommandError;
+use highwater_cli_base::{CommandError, usage};
 use highwater_config::{Sources, parse_properties, setting_of_variable, unescape_value};
 
 /// The environment of the container. As in Kafka's images, an empty variable counts as unset.
@@ -43,7 +43,7 @@ impl Variables {
             |name: &str| name.starts_with("KAFKA_") && setting_of_variable(name).is_some();
         for (name, text) in self.0.iter_mut().filter(|(name, _)| is_setting(name)) {
             *text = unescape_value(text).ok_or_else(|| {
-                CommandError::Usage(format!(
+                usage(format!(
                     "{}: malformed \\uXXXX escape; a backslash in a value is written \\\\",
                     name.escape_debug()
                 ))

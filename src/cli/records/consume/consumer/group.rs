@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, Shutdown, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Backoff, ClientError, Cluster, Member};
@@ -193,7 +193,7 @@ impl GroupConsumer<'_> {
             Ok(Err(cause)) => cause,
             Err(_) => "the coordinator did not respond".to_owned(),
         };
-        Err(CommandError::Failed(format!(
+        Err(failed(format!(
             "failed to commit the last offsets, so the group will read some records again: {}",
             printable(&cause)
         )))

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_cli_base::CommandError;
 use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_kafka_client::{ClientError, Cluster, ClusterDescription, FetchFrom, OffsetAt};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex};
@@ -36,12 +36,12 @@ pub fn select_partitions(
     let existing: Vec<i32> = described.partitions().map(|partition| partition.index).collect();
     if let Some(unknown) = requested.iter().find(|index| !existing.contains(index)) {
         let count = format_count(existing.len() as u64, "partition");
-        return Err(CommandError::Usage(format!(
+        return Err(usage(format!(
             "partition {unknown} does not exist: {topic} has {count}, numbered from 0"
         )));
     }
     if existing.is_empty() {
-        return Err(CommandError::Failed(format!("{topic} has no partitions")));
+        return Err(failed(format!("{topic} has no partitions")));
     }
     let chosen = if requested.is_empty() { &existing } else { requested };
     Ok(chosen.iter().copied().map(PartitionIndex::new).collect())
