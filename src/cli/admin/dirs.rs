@@ -6,9 +6,8 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
-use highwater_cli_base::output::format::OutputArguments;
-use highwater_cli_base::output::human::format_size;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::{OutputArguments, format_size};
 use highwater_kafka_client::{Client, LogDirDescription, PlacedPartition, Route, Topics};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use highwater_app::store::CheckedStore;
 use highwater_app::{self as app, Preflight};
 use highwater_broker::{Broker, Recall};
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::{Progress, note};
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, failed};

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::datetime::{format_timestamp, parse_duration};
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_base::{CommandError, failed};
 use highwater_kafka::ErrorCode;

@@ -8,7 +8,7 @@ use clap::Args;
 use highwater_app::{Preflight, StartError};
 use highwater_broker::StoredLog;
 use highwater_cli_base::broker_arguments::{BrokerArguments, parse_key_value};
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_cli_base::{CommandError, usage};
 use highwater_config::{ALLOW_UNENFORCED_ACLS, BrokerSettings, Loaded};
 use highwater_env::{Env, FileSystem, Overlay};

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags};
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Failure, Flag, Flags, Tool,
+};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{BrokerAddress, Client, Topics};
 

@@ -3,9 +3,7 @@
 use std::io::Write;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{Failure, Flag, Flags, Tool, flag, unsupported};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_types::BrokerId;

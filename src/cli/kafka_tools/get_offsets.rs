@@ -5,10 +5,9 @@ use std::ops::Range;
 use std::process::ExitCode;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::client_config::COMMAND_CONFIG;
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag};
-use highwater_cli_base::kafka_tools::{Tool, topic_pattern};
+use highwater_cli_base::kafka_tools::{
+    COMMAND_CONFIG, Exception, Failure, Flag, Flags, Tool, flag, to_stderr, topic_pattern,
+};
 use highwater_kafka_client::{OffsetAt, Topics};
 use highwater_log::Isolation;
 use highwater_types::{Offset, PartitionIndex, Timestamp};

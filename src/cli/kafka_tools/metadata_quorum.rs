@@ -3,10 +3,9 @@
 use std::io::{self, Write};
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Failure, Flag, Flags, Tool, flag, unsupported,
+};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Quorum, QuorumReplica, Topics};
 

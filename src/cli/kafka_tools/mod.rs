@@ -19,10 +19,9 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{ClientConfig, Properties};
-use highwater_cli_base::kafka_tools::failure::{Failure, to_stderr, warn};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag};
+use highwater_cli_base::kafka_tools::{
+    ClientConfig, Failure, Flag, Flags, Properties, Tool, flag, to_stderr, warn,
+};
 use highwater_cli_records::kafka_tools::{console_consumer, console_producer, producer_perf_test};
 use highwater_env::Env;
 

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use highwater_app::{Preflight, StartError, sasl};
 use highwater_cli_base::broker_arguments::BrokerArguments;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, warn};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    Exception, Failure, Flag, Flags, Tool, flag, unsupported, warn,
+};
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
 use highwater_security::sasl::scram::{ScramUser, parse_user};

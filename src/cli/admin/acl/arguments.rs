@@ -1,7 +1,7 @@
 //! The options that name a resource, an operation or a set of ACLs.
 
 use clap::{ArgGroup, Args};
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_security::acl::{
     ANY, AclFields, Operation, PatternType, Permission, Resource, ResourceType,
 };

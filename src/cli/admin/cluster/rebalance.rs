@@ -5,9 +5,8 @@ use std::io::Write;
 
 use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::joined;
-use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::Table;
+use highwater_cli_base::output::{format_count, joined};
 use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{
     Cluster, ClusterDescription, PartitionDescription, Reassignment, TopicDescription, Topics,

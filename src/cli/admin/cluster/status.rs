@@ -7,9 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
-use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::{Table, optional};
+use highwater_cli_base::output::{OutputArguments, format_count};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{
     Client, Cluster, ClusterDescription, RegisteredBroker, Route, Topics,

@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, failed};
 use highwater_config::{table, without_unit};

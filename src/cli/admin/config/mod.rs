@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use highwater_app as app;
 use highwater_cli_base::broker_arguments::BrokerArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::{CommandError, connect, usage};
 use highwater_config::{
     self as config, BrokerSettings, DescribedConfig, Layers, Overrides, Scope, Setting, Source,

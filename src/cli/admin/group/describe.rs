@@ -7,11 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::{
-    OutputArguments, format_partitions, partitions_json, write_json,
-};
-use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_cli_base::output::{
+    OutputArguments, format_duration, format_partitions, partitions_json, write_json,
+};
 use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember, PartitionKey};
 use highwater_types::Offset;
 use serde_json::{Value, json};

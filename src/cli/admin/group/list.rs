@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_kafka::ErrorCode;

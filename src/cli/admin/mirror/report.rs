@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use highwater_broker::mirror::{MirrorResponse, MirroredPartition};
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::table::{Table, optional, printable};
 use highwater_types::Offset;
 use serde_json::{Value, json};

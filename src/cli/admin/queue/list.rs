@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::Table;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::ShareGroupDescription;

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use highwater_cli_base::connect::{self, RequestArguments};
-use highwater_cli_base::output::human::format_size;
+use highwater_cli_base::output::format_size;
 use highwater_cli_base::output::table::Table;
 use highwater_cli_base::{CommandError, usage};
 use highwater_kafka_client::Route;

@@ -9,7 +9,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments, DEFAULT_BROKER};
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_records::schema::client::{RegistryArguments, RegistryClient};
 
 #[derive(Debug, Subcommand)]

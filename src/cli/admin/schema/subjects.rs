@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_base::{CommandError, failed};
 use highwater_cli_records::schema::client::{RegistryClient, escape, type_of};

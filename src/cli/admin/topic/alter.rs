@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_kafka_client::{ConfigResource, Topics};
 
 use crate::config::live::{self, Changes, Selection};

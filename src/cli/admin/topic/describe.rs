@@ -6,9 +6,8 @@ use std::io::{self, Write};
 
 use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::{OutputArguments, joined};
-use highwater_cli_base::output::human::{format_count, format_size};
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::{OutputArguments, format_count, format_size, joined};
 use highwater_cli_base::{CommandError, failed, whole_name_pattern};
 use highwater_kafka_client::{Cluster, OffsetAt, PartitionDescription, TopicDescription, Topics};
 use highwater_log::Isolation;

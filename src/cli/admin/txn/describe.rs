@@ -7,9 +7,10 @@ use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::datetime::{elapsed, format_timestamp};
-use highwater_cli_base::output::format::{OutputArguments, format_partitions, partitions_json};
-use highwater_cli_base::output::human::format_duration;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::output::{
+    OutputArguments, format_duration, format_partitions, partitions_json,
+};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::TransactionDescription;
 use highwater_types::Timestamp;

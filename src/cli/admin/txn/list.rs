@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::Table;
 use highwater_cli_base::{CommandError, datetime};
 use highwater_kafka_client::{ListedTransaction, TransactionFilter};

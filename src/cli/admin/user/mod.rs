@@ -6,10 +6,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use highwater_cli_base::output::format::OutputArguments;
-use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::{OutputArguments, format_count};
 use highwater_cli_base::{CommandError, connect, failed, usage};
 use highwater_env::{self as env, SystemRandom};
 use highwater_kafka_client::CredentialChange;

@@ -25,7 +25,7 @@ use self::properties::{Origins, PropertyFlags};
 use self::registry::RegistryProperties;
 use self::security::SecurityFlags;
 use super::datetime::parse_timeout;
-use super::output::format::OutputArguments;
+use super::output::OutputArguments;
 use super::output::table::printable;
 use super::{CommandError, failed, usage};
 

@@ -1,16 +1,20 @@
 //! What Kafka's command-line tools share: options, client properties and the reports of failures.
 
-pub mod client_config;
-pub mod failure;
-pub mod flags;
+mod client_config;
+mod failure;
+mod flags;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use regex::Regex;
 
-use self::failure::{Exception, Failure, to_stderr, warn};
-use self::flags::{Flag, Flags, write_help};
+pub use self::client_config::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, Properties, invalid,
+};
+pub use self::failure::{Exception, Failure, log, to_stderr, warn};
+use self::flags::write_help;
+pub use self::flags::{Flag, Flags, flag, unsupported};
 use crate::whole_name_pattern;
 
 pub type Run = fn(&Flags, &mut dyn Write) -> Result<(), Failure>;

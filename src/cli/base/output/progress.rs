@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use highwater_env::is_standard_output_redirected_to_file;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-use super::human::format_count;
+use super::format_count;
 
 /// A smaller copy finishes too quickly for progress lines to be useful in a log file.
 const LOGGED_BYTES_MIN: u64 = 16 * 1024 * 1024;

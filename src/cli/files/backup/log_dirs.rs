@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_app::journal::{RegisteredDirectory, find_moved_logs};
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_env::{EntryKind, FileSystem, LockError};
 use highwater_log::StoredJournal;
 use highwater_log::compaction::unfinished_round_end;

@@ -39,10 +39,9 @@ use std::time::Duration;
 use clap::Args;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::datetime::{format_timestamp, parse_duration, parse_timeout};
-use highwater_cli_base::output::format::joined;
-use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
+use highwater_cli_base::output::{format_count, joined};
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{DiskSpace, Env, FileSystem, raise_descriptor_limit};
 

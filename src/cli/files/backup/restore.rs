@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use highwater_cli_base::datetime::{format_timestamp, parse_timestamp};
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_cli_base::output::progress::Progress;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, usage};

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use highwater_cli_base::output::format::write_json;
-use highwater_cli_base::output::human::format_count;
 use highwater_cli_base::output::table::{Table, printable};
+use highwater_cli_base::output::{format_count, write_json};
 use highwater_metadata::METADATA_VERSION;
 use highwater_types::{BrokerId, DirectoryId};
 use serde_json::{Value, json};

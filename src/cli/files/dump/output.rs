@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, failed};

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::BrokerSettings;

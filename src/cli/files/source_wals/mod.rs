@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::output::joined;
 use highwater_config::BrokerSettings;
 use highwater_env::Mistake;
 use highwater_log::tiering::{

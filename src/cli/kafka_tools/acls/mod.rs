@@ -7,10 +7,9 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, COMMAND_CONFIG};
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Exception, Failure, Flag, Flags, Tool, flag, unsupported,
+};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, Route};
 use highwater_security::acl::{ANY, Acl, AclFields};

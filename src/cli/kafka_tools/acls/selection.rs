@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::kafka_tools::{Failure, Flags};
 use highwater_cli_base::output::table::printable;
 use highwater_security::acl::{
     Acl, AclFields, InvalidAcl, Operation, PatternType, Permission, Resource, ResourceType,

@@ -1,7 +1,6 @@
 //! The entity whose configs `kafka-configs` describes or changes.
 
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::kafka_tools::{Failure, Flags};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::ConfigResource;
 

@@ -10,12 +10,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, Properties,
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Exception, Failure, Flag, Flags, Properties, Tool, flag,
+    to_stderr, unsupported,
 };
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Client, Cluster, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, Route, Topics,

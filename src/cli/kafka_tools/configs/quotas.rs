@@ -2,8 +2,7 @@
 
 use std::io::Write;
 
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::kafka_tools::{Failure, Flags};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, ConfigChange, Route};
 use highwater_security::quota::{

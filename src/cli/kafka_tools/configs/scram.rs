@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::Failure;
 use highwater_cli_base::output::table::printable;
 use highwater_env::{Disk, SystemRandom};
 use highwater_kafka_client::{Cluster, ConfigChange, CredentialChange, Route};

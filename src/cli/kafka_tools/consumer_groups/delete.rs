@@ -3,9 +3,7 @@
 use std::io::Write;
 
 use highwater_cli_admin::group::scope::TopicScope;
-use highwater_cli_base::kafka_tools::client_config::ClientConfig;
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
-use highwater_cli_base::kafka_tools::flags::Flags;
+use highwater_cli_base::kafka_tools::{ClientConfig, Exception, Failure, Flags};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Topics};

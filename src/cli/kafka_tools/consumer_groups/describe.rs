@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use highwater_cli_admin::group::lag;
-use highwater_cli_base::kafka_tools::client_config::ClientConfig;
-use highwater_cli_base::kafka_tools::failure::{Failure, to_stderr};
-use highwater_cli_base::kafka_tools::flags::Flags;
-use highwater_cli_base::output::format::format_partitions;
+use highwater_cli_base::kafka_tools::{ClientConfig, Failure, Flags, to_stderr};
+use highwater_cli_base::output::format_partitions;
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{
     Cluster, CommittedOffset, Coordinated, GroupDescription, GroupMember, PartitionKey,

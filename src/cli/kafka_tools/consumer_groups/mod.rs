@@ -9,12 +9,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, Exception, Failure, Flag, Flags, Tool, flag,
+    to_stderr, unsupported,
 };
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka_client::{Cluster, ListedGroup};
 

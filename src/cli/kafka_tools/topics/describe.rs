@@ -2,9 +2,8 @@
 
 use std::io::{self, Write};
 
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::Flags;
-use highwater_cli_base::output::format::joined;
+use highwater_cli_base::kafka_tools::{Failure, Flags};
+use highwater_cli_base::output::joined;
 use highwater_cli_base::output::table::printable;
 use highwater_coordinator::java;
 use highwater_kafka_client::{

@@ -6,12 +6,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::client_config::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig,
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, ClientConfig, Exception, Failure, Flag, Flags, Tool, flag,
+    log, topic_pattern, unsupported,
 };
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
-use highwater_cli_base::kafka_tools::{Tool, topic_pattern};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, NewTopic, TopicDescription, Topics};
 use highwater_types::Uuid;

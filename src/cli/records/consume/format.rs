@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
 use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::format::Format;
+use highwater_cli_base::output::Format;
 use highwater_cli_base::{CommandError, usage};
 use highwater_types::PartitionIndex;
 

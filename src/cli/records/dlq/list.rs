@@ -6,7 +6,7 @@ use clap::Args;
 use highwater_broker::redrive::{self, DeadLetter, Letter, ListOptions};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, optional};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_broker::redrive::{self, Kept, PurgeOptions};
 use highwater_cli_base::CommandError;
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 
 use super::{GroupArguments, mode};
 

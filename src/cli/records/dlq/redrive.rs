@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use clap::Args;
 use highwater_broker::redrive::{self, RedriveOptions};
 use highwater_cli_base::CommandError;
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::note;
 
 use super::{FilterArguments, GroupArguments, mode};

@@ -4,10 +4,9 @@ use std::io::Write;
 
 use clap::Parser;
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, ClientConfig, Properties};
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, ClientConfig, Failure, Flag, Flags, Properties, Tool, flag, unsupported,
+};
 
 use super::console_producer::sender_options;
 use crate::bench::{Workload, run_workload};

@@ -12,7 +12,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use clap::{Args, ValueEnum};
 use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_config::Codec;
 use highwater_kafka_client as client;

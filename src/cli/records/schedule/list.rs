@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_log::{ScheduleSelection, ScheduleState, Scheduled};
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use clap::Args;
 use highwater_broker::redrive::{Letter, Location, is_redriven};
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::format::OutputArguments;
+use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Cluster, Topics};

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use highwater_cli_base::output::human::format_count;
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_kafka_client::{ClientError, Cluster, ClusterDescription, FetchFrom, OffsetAt};
 use highwater_log::Isolation;

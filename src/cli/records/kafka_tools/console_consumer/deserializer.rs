@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::{Display, UpperExp};
 
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
+use highwater_cli_base::kafka_tools::{Exception, Failure};
 
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
 

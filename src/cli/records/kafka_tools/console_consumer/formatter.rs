@@ -2,8 +2,7 @@
 
 use std::io::Write;
 
-use highwater_cli_base::kafka_tools::client_config::Properties;
-use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::{Failure, Properties};
 use highwater_types::PartitionIndex;
 
 use super::deserializer::Deserializer;

@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use std::io::Write;
 
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{BOOTSTRAP_SERVER, Properties};
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, log, to_stderr};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    BOOTSTRAP_SERVER, Exception, Failure, Flag, Flags, Properties, Tool, flag, log, to_stderr,
+    unsupported,
+};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigResource, GroupType};

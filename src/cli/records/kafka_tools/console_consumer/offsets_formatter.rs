@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure};
+use highwater_cli_base::kafka_tools::{Exception, Failure};
 use highwater_layouts::InternalTopic;
 use serde_json::Value;
 

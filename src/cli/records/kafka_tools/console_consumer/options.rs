@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_cli_base::kafka_tools::client_config::{ClientConfig, Properties};
-use highwater_cli_base::kafka_tools::failure::Failure;
-use highwater_cli_base::kafka_tools::flags::Flags;
-use highwater_cli_base::kafka_tools::topic_pattern;
+use highwater_cli_base::kafka_tools::{ClientConfig, Failure, Flags, Properties, topic_pattern};
 use highwater_env::{Random, SystemRandom};
 use highwater_kafka_client::{GroupType, PartitionKey, Subscription};
 use highwater_log::Isolation;

@@ -1,7 +1,6 @@
 //! Splits a line into headers, key and value as Kafka's `LineMessageReader` does.
 
-use highwater_cli_base::kafka_tools::client_config::{Properties, invalid};
-use highwater_cli_base::kafka_tools::failure::Failure;
+use highwater_cli_base::kafka_tools::{Failure, Properties, invalid};
 
 use crate::record::Header;
 

@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use clap::ValueEnum;
 use highwater_cli_base::connect;
-use highwater_cli_base::kafka_tools::Tool;
-use highwater_cli_base::kafka_tools::client_config::{ClientConfig, Properties, invalid};
-use highwater_cli_base::kafka_tools::failure::{Exception, Failure, to_stderr};
-use highwater_cli_base::kafka_tools::flags::{Flag, Flags, flag, unsupported};
+use highwater_cli_base::kafka_tools::{
+    ClientConfig, Exception, Failure, Flag, Flags, Properties, Tool, flag, invalid, to_stderr,
+    unsupported,
+};
 use highwater_types::PartitionIndex;
 
 use self::line_format::LineFormat;
