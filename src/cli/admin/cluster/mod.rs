@@ -1,15 +1,13 @@
 //! `highwater cluster`: runs a local cluster, shows and balances the brokers, moves data between a
 //! single node and a cluster, rebuilds a lost etcd, and finds and repairs damage in the store.
 
-mod check;
-mod controller;
+mod brokers;
+mod damage;
 mod dev;
 mod export;
 mod migrate;
 mod rebalance;
 mod recover;
-mod repair;
-mod status;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -45,7 +43,7 @@ are an average over the last five to ten minutes; they need the right to describ
 
 Example:
   highwater cluster status --broker broker-1:9092")]
-    Status(status::StatusArguments),
+    Status(brokers::StatusArguments),
     /// Even out the partitions that the brokers lead
     #[command(after_help = "\
 Makes the fewest moves after which the running brokers lead equally many partitions of each topic, \
@@ -60,7 +58,7 @@ Its partitions get other replicas, and stay with the brokers that lead them now.
 
 Example:
   highwater cluster unregister 4")]
-    Unregister(controller::UnregisterArguments),
+    Unregister(brokers::UnregisterArguments),
     /// Use the formats of this release, once all brokers run it
     #[command(after_help = "\
 Until then, brokers can go back to the earlier release. Afterwards that release cannot join, and \
@@ -68,7 +66,7 @@ the command cannot be undone. It is refused while a broker of an earlier release
 
 Example:
   highwater cluster upgrade --broker broker-1:9092")]
-    Upgrade(controller::UpgradeArguments),
+    Upgrade(brokers::UpgradeArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -103,7 +101,7 @@ Changes nothing, so brokers may be running. The exit code is 1 if anything is da
 
 Example:
   highwater cluster check --config cluster.properties")]
-    Check(check::CheckArguments),
+    Check(damage::CheckArguments),
     /// Give up the records of lost or damaged objects, so that their partitions are served again
     #[command(after_help = "\
 Without --execute nothing is changed. All other records keep their offsets. Brokers may be \
@@ -112,7 +110,7 @@ you want them. With --execute the exit code is 1 if damage remains.
 
 Example:
   highwater cluster repair --config cluster.properties --execute")]
-    Repair(repair::RepairArguments),
+    Repair(damage::RepairArguments),
 }
 
 /// The options that say where a cluster is.
@@ -180,21 +178,19 @@ pub fn run(
     let env = Env::system();
     match command {
         ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
-        ClusterCommand::Status(arguments) => connect::run(status::run(arguments, out)),
+        ClusterCommand::Status(arguments) => connect::run(brokers::status(arguments, out)),
         ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
-        ClusterCommand::Unregister(arguments) => {
-            connect::run(controller::unregister(arguments, out))
-        }
-        ClusterCommand::Upgrade(arguments) => connect::run(controller::upgrade(arguments, out)),
+        ClusterCommand::Unregister(arguments) => connect::run(brokers::unregister(arguments, out)),
+        ClusterCommand::Upgrade(arguments) => connect::run(brokers::upgrade(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(arguments) => {
             export::run(&env, arguments.cluster.load(&env)?, network, arguments, out)
         }
         ClusterCommand::Check(arguments) => {
-            check::run(arguments, &arguments.cluster.load(&env)?, network, out)
+            damage::check(arguments, &arguments.cluster.load(&env)?, network, out)
         }
         ClusterCommand::Repair(arguments) => {
-            repair::run(arguments, &arguments.check.cluster.load(&env)?, network, out)
+            damage::repair(arguments, &arguments.check.cluster.load(&env)?, network, out)
         }
         ClusterCommand::Recover(arguments) => {
             recover::run(&arguments.cluster.load(&env)?, network, out)

@@ -15,8 +15,8 @@ use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember
 use highwater_types::Offset;
 use serde_json::{Value, json};
 
-use super::time_lag::time_lag;
-use super::{Described, describe_unless_shared, lag, streams};
+use super::lag::{self, time_lag};
+use super::{Described, describe_unless_shared, streams};
 
 #[derive(Debug, Args)]
 pub struct DescribeArguments {

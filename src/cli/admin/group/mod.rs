@@ -5,20 +5,19 @@ mod delete;
 pub(super) mod describe;
 pub mod lag;
 mod list;
-mod remove_members;
 pub mod reset;
-pub mod scope;
 mod streams;
-mod time_lag;
 
 use std::io::Write;
+use std::str::FromStr;
 
 use clap::Subcommand;
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::{CommandError, connect};
+use highwater_cli_base::{CommandError, connect, parse_digits};
 use highwater_coordinator::streams::messages::DescribedGroup;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, GroupDescription, GroupType};
+use highwater_types::{PartitionIndex, TopicName};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -64,7 +63,7 @@ Use it for members that are gone, as after a restore. A member that still runs j
 Examples:
   highwater group remove-members shipping
   highwater group remove-members shipping --member worker-3")]
-    RemoveMembers(remove_members::RemoveMembersArguments),
+    RemoveMembers(delete::RemoveMembersArguments),
     /// Delete groups and their committed offsets; fails for a group that has members
     #[command(after_help = "Example:\n  highwater group delete shipping billing")]
     Delete(delete::DeleteArguments),
@@ -83,7 +82,7 @@ pub fn run(command: GroupCommand, out: &mut dyn Write) -> Result<(), CommandErro
             GroupCommand::List(arguments) => list::list(&arguments, out).await,
             GroupCommand::Describe(arguments) => describe::describe(&arguments, out).await,
             GroupCommand::ResetOffsets(arguments) => reset::reset(&arguments, out).await,
-            GroupCommand::RemoveMembers(arguments) => remove_members::remove(&arguments, out).await,
+            GroupCommand::RemoveMembers(arguments) => delete::remove_members(&arguments, out).await,
             GroupCommand::Delete(arguments) => delete::delete(&arguments, out).await,
             GroupCommand::DeleteOffsets(arguments) => delete::delete_offsets(&arguments, out).await,
         }
@@ -139,4 +138,62 @@ async fn describe_unless_shared(
         return Err(CommandError::Failed(text));
     }
     Ok(Err(not_found))
+}
+
+/// A topic, optionally restricted to some of its partitions: `--topic NAME[:N,N]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicScope {
+    pub topic: String,
+    /// `None` selects all partitions.
+    pub partitions: Option<Vec<PartitionIndex>>,
+}
+
+impl FromStr for TopicScope {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // A topic name cannot contain a colon.
+        let (topic, partitions) = match text.split_once(':') {
+            Some((topic, partitions)) => (topic, Some(partitions)),
+            None => (text, None),
+        };
+        let topic = TopicName::new(topic).map_err(|error| error.to_string())?;
+        let partitions = partitions.map(indexes).transpose()?;
+        Ok(Self { topic: topic.as_str().to_owned(), partitions })
+    }
+}
+
+fn indexes(text: &str) -> Result<Vec<PartitionIndex>, String> {
+    let indexes: Option<Vec<PartitionIndex>> =
+        text.split(',').map(|index| parse_digits(index).map(PartitionIndex::new)).collect();
+    let mut indexes =
+        indexes.ok_or_else(|| "expected NAME or NAME:PARTITION,PARTITION".to_owned())?;
+    indexes.sort();
+    indexes.dedup();
+    Ok(indexes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn partitions(text: &str) -> Option<Vec<i32>> {
+        let scope: TopicScope = text.parse().unwrap();
+        scope.partitions.map(|indexes| indexes.into_iter().map(PartitionIndex::get).collect())
+    }
+
+    #[test]
+    fn partitions_are_listed_after_a_colon() {
+        assert_eq!(partitions("a.b-c_d"), None);
+        assert_eq!(partitions("t:0"), Some(vec![0]));
+        assert_eq!(partitions("t:7,0,7"), Some(vec![0, 7]));
+    }
+
+    #[test]
+    fn malformed_selection_is_rejected() {
+        for text in ["", ":0", "t:", "t:a", "t:0,", "t:-1", "t:+1", "t:0:1", "t t", "t:99999999999"]
+        {
+            assert!(text.parse::<TopicScope>().is_err(), "{text}");
+        }
+    }
 }

@@ -21,8 +21,7 @@ use highwater_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::csv::{self, Entry};
 use super::describe::member_count;
-use super::lag;
-use super::scope::TopicScope;
+use super::{TopicScope, lag};
 
 /// The size limit of `--from-file`, enough for a million partitions.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;

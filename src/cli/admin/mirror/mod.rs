@@ -2,20 +2,21 @@
 //! into a directory.
 
 mod copy;
-mod report;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
+use highwater_broker::mirror::{MirrorRequest, MirrorResponse, MirroredPartition};
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::datetime::parse_timeout;
-use highwater_cli_base::output::table::printable;
-use highwater_cli_base::output::{OutputArguments, joined, write_json};
+use highwater_cli_base::output::table::{Table, optional, printable};
+use highwater_cli_base::output::{OutputArguments, format_count, joined, write_json};
 use highwater_cli_base::{CommandError, failed};
 use highwater_kafka_client::{Client, ClientError, Route};
+use highwater_types::Offset;
 use highwater_types::error_code::ErrorCode;
+use serde_json::{Value, json};
 
 /// How long a promotion or a comparison may take, besides `--wait`.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -106,9 +107,9 @@ async fn describe(arguments: &DescribeArguments, out: &mut dyn Write) -> Result<
     let request = MirrorRequest { command: MirrorRequest::DESCRIBE, ..MirrorRequest::default() };
     let response = call(&arguments.connection, &request, Duration::ZERO).await?;
     if arguments.json || arguments.output.is_json() {
-        return Ok(write_json(out, &report::json(&response))?);
+        return Ok(write_json(out, &state_json(&response))?);
     }
-    Ok(report::write_state(&response, out)?)
+    Ok(write_state(&response, out)?)
 }
 
 async fn stop(arguments: &StopArguments, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -121,9 +122,9 @@ async fn stop(arguments: &StopArguments, out: &mut dyn Write) -> Result<(), Comm
     let wait = arguments.wait.saturating_add(CHANGE_TIMEOUT);
     let response = call(&arguments.connection, &request, wait).await?;
     if arguments.force {
-        report::write_last_lag(&response, out)?;
+        write_last_lag(&response, out)?;
     }
-    Ok(report::write_change(&response, "Stopped", out)?)
+    Ok(write_change(&response, "Stopped", out)?)
 }
 
 async fn start(arguments: &StartArguments, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -134,7 +135,7 @@ async fn start(arguments: &StartArguments, out: &mut dyn Write) -> Result<(), Co
         force: arguments.truncate,
     };
     let response = call(&arguments.connection, &request, CHANGE_TIMEOUT).await?;
-    Ok(report::write_change(&response, "Started", out)?)
+    Ok(write_change(&response, "Started", out)?)
 }
 
 /// A command is never repeated, because the first attempt may have taken effect.
@@ -164,4 +165,95 @@ async fn call(
 
 fn refusal(reasons: &[String]) -> CommandError {
     CommandError::Failed(joined(reasons.iter().map(|reason| printable(reason)), "\n"))
+}
+
+fn state_json(response: &MirrorResponse) -> Value {
+    json!({
+        "sourceClusterId": response.source_cluster_id,
+        "partitions": Value::from_iter(response.partitions.iter().map(partition_json)),
+        "errors": response.errors,
+        "notes": response.notes,
+    })
+}
+
+fn partition_json(row: &MirroredPartition) -> Value {
+    json!({
+        "topic": row.topic,
+        "partition": row.partition.get(),
+        "state": row.state,
+        "sourceOffset": known(row.source_offset),
+        "destinationOffset": known(row.destination_offset),
+        "lag": lag(row),
+        "error": row.error,
+    })
+}
+
+fn write_state(response: &MirrorResponse, out: &mut dyn Write) -> io::Result<()> {
+    let source = response.source_cluster_id.as_deref().unwrap_or("not known yet");
+    writeln!(out, "Source cluster: {}", printable(source))?;
+    let heading =
+        ["topic", "partition", "state", "source offset", "destination offset", "lag", "error"];
+    let mut table = Table::new(heading);
+    for row in &response.partitions {
+        // An error of the whole mirror stands once, below the table.
+        let error = row
+            .error
+            .as_ref()
+            .map(|error| if response.errors.contains(error) { "see below" } else { error });
+        table.push([
+            &row.topic,
+            &row.partition,
+            &row.state,
+            &optional(known(row.source_offset)),
+            &optional(known(row.destination_offset)),
+            &optional(lag(row)),
+            &optional(error),
+        ]);
+    }
+    table.write(out)?;
+    write_remarks(response, out)
+}
+
+/// Lists the partitions of a failover that are known to lack records, or may lack some.
+fn write_last_lag(response: &MirrorResponse, out: &mut dyn Write) -> io::Result<()> {
+    if response.partitions.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(["topic", "partition", "destination offset", "last known lag"]);
+    for row in &response.partitions {
+        table.push([
+            &row.topic,
+            &row.partition,
+            &optional(known(row.destination_offset)),
+            &lag(row).map_or("unknown".to_owned(), |lag| lag.to_string()),
+        ]);
+    }
+    table.write(out)
+}
+
+/// `verb` is `Stopped` or `Started`.
+fn write_change(response: &MirrorResponse, verb: &str, out: &mut dyn Write) -> io::Result<()> {
+    let topics = response.partitions.chunk_by(|a, b| a.topic == b.topic).count() as u64;
+    let partitions = format_count(response.partitions.len() as u64, "partition");
+    match topics {
+        0 => writeln!(out, "No topic had to be {}.", verb.to_lowercase())?,
+        _ => {
+            writeln!(out, "{verb} mirroring {} with {partitions}.", format_count(topics, "topic"))?
+        }
+    }
+    write_remarks(response, out)
+}
+
+fn write_remarks(response: &MirrorResponse, out: &mut dyn Write) -> io::Result<()> {
+    response.errors.iter().try_for_each(|error| writeln!(out, "Error: {}", printable(error)))?;
+    response.notes.iter().try_for_each(|note| writeln!(out, "Note: {}", printable(note)))
+}
+
+fn known(offset: Offset) -> Option<i64> {
+    (offset >= Offset::ZERO).then_some(offset.get())
+}
+
+/// A new leader's high watermark can be below the local one for a moment.
+fn lag(row: &MirroredPartition) -> Option<i64> {
+    Some((known(row.source_offset)? - known(row.destination_offset)?).max(0))
 }

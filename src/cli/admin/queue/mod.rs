@@ -1,24 +1,30 @@
-//! `highwater queue`: administers share groups, and receives records as a member of one.
+//! `highwater queue`: administers share groups, and receives records as a member of one. `reset`
+//! selects partitions and targets like `highwater group reset-offsets`.
 
-mod configs;
-mod delete;
 mod describe;
-mod list;
-mod reset;
 
 use std::io::Write;
 
-use clap::Subcommand;
-use highwater_cli_base::{CommandError, connect};
+use clap::{Args, Subcommand};
+use highwater_broker::check_dead_letter_topic;
+use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::output::progress::note;
+use highwater_cli_base::output::table::printable;
+use highwater_cli_base::{CommandError, failed};
 use highwater_cli_records::receive;
+use highwater_config::share::{DEAD_LETTER_TOPIC, is_share_config};
+use highwater_kafka::ErrorCode;
+use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource};
 
-use super::group::reset::ResetArguments;
+use super::config::live::{self, Changes, Selection};
+use super::group::lag::SHARE_OFFSET_RESET;
+use super::group::reset::{self, ResetArguments};
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
     /// List share groups with their member count and total lag
     #[command(after_help = "Example:\n  highwater queue list")]
-    List(list::ListArguments),
+    List(describe::ListArguments),
     /// Show the start offsets, lag or members of a share group
     #[command(after_help = "\
 Examples:
@@ -38,12 +44,12 @@ Examples:
     Receive(receive::ReceiveArguments),
     /// Show the settings of a group with their sources
     #[command(after_help = "Example:\n  highwater queue configs workers --set-only")]
-    Configs(configs::ConfigsArguments),
+    Configs(ConfigsArguments),
     /// Change the settings of a group; either all changes are applied or none
     #[command(
         after_help = "Example:\n  highwater queue alter workers --set share.delivery.count.limit=3"
     )]
-    Alter(configs::AlterArguments),
+    Alter(AlterArguments),
     /// Set the start offsets of a share group without members; a dry run unless --execute is given
     #[command(after_help = "\
 Records from the new start offset on are delivered again, with a delivery count
@@ -58,17 +64,160 @@ Examples:
 Examples:
   highwater queue delete workers
   highwater queue delete workers --topic jobs")]
-    Delete(delete::DeleteArguments),
+    Delete(DeleteArguments),
 }
 
 pub fn run(command: &QueueCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     match command {
-        QueueCommand::List(arguments) => connect::run(list::list(arguments, out)),
+        QueueCommand::List(arguments) => connect::run(describe::list(arguments, out)),
         QueueCommand::Describe(arguments) => connect::run(describe::describe(arguments, out)),
         QueueCommand::Receive(arguments) => receive::run(arguments, out),
-        QueueCommand::Configs(arguments) => connect::run(configs::configs(arguments, out)),
-        QueueCommand::Alter(arguments) => connect::run(configs::alter(arguments, out)),
-        QueueCommand::Reset(arguments) => connect::run(reset::reset(arguments, out)),
-        QueueCommand::Delete(arguments) => connect::run(delete::delete(arguments, out)),
+        QueueCommand::Configs(arguments) => connect::run(configs(arguments, out)),
+        QueueCommand::Alter(arguments) => connect::run(alter(arguments, out)),
+        QueueCommand::Reset(arguments) => connect::run(reset(arguments, out)),
+        QueueCommand::Delete(arguments) => connect::run(delete(arguments, out)),
     }
+}
+
+#[derive(Debug, Args)]
+pub struct ConfigsArguments {
+    /// Share group
+    group: String,
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct AlterArguments {
+    /// Share group; it need not exist yet
+    group: String,
+    #[command(flatten)]
+    changes: Changes,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+async fn configs(arguments: &ConfigsArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let group = ConfigResource::Group(&arguments.group);
+    live::show(&mut cluster, group, &arguments.selection, out).await
+}
+
+async fn alter(arguments: &AlterArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let group = ConfigResource::Group(&arguments.group);
+    let changes = arguments.changes.to_vec();
+    for change in &changes {
+        if let ConfigChange::Set(key, topic) = change
+            && key == DEAD_LETTER_TOPIC
+        {
+            check_dead_letter_target(&mut cluster, topic).await?;
+        }
+    }
+    live::change(&mut cluster, group, &changes, out).await?;
+    highwater_cli_records::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
+    if changes
+        .iter()
+        .any(|change| matches!(change, ConfigChange::Set(key, _) if key == SHARE_OFFSET_RESET))
+    {
+        note(&format!(
+            "{SHARE_OFFSET_RESET} applies only where the group has not fetched yet; `highwater \
+             queue reset` moves it elsewhere"
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses an existing topic to which no dead letter could be written.
+async fn check_dead_letter_target(cluster: &mut Cluster, topic: &str) -> Result<(), CommandError> {
+    let Ok(entries) = cluster.describe_configs(ConfigResource::Topic(topic)).await else {
+        return Ok(());
+    };
+    let set = entries.into_iter().filter(|entry| entry.source == ConfigSource::DynamicTopic);
+    let overrides = set.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+    check_dead_letter_topic(topic, &overrides).map_err(CommandError::Failed)
+}
+
+async fn reset(arguments: &ResetArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let group = arguments.group.as_str();
+    let entries = arguments.file_entries()?;
+    let mut cluster = arguments.address.cluster().await?;
+    check_inactive(&mut cluster, group).await?;
+    let offsets = cluster.share_offsets(group).await?;
+    let current =
+        offsets.into_iter().map(|position| (position.partition, position.start_offset)).collect();
+    let topics = arguments.topics();
+    let goal = &arguments.goal;
+    let planned = reset::plan_from(&mut cluster, group, topics, goal, entries, &current).await?;
+    if arguments.execute {
+        let offsets = planned.iter();
+        let offsets = offsets.map(|planned| {
+            ((planned.current.topic.clone(), planned.current.partition), planned.offset)
+        });
+        cluster.alter_share_offsets(group, &offsets.collect::<Vec<_>>()).await?;
+    }
+    reset::show(arguments, "start", &planned, out)
+}
+
+/// Lets a dry run fail where `--execute` would.
+async fn check_inactive(cluster: &mut Cluster, group: &str) -> Result<(), CommandError> {
+    let not_found = match cluster.describe_share_group(group).await {
+        Ok(described) => {
+            return reset::check_empty(group, &described.state, described.members.len());
+        }
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => error,
+        Err(error) => return Err(error.into()),
+    };
+    // The group will be created, unless a group of another type has its id.
+    if cluster.describe_group(group).await.is_ok() { Err(not_found.into()) } else { Ok(()) }
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteArguments {
+    /// Group ids
+    #[arg(required = true, value_name = "GROUP")]
+    groups: Vec<String>,
+    /// Keep the group, and delete only its state for this topic; may be repeated
+    #[arg(long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+async fn delete(arguments: &DeleteArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    for group in &arguments.groups {
+        // DeleteGroups would also delete a consumer group of this name.
+        cluster.describe_share_group(group).await?;
+        if arguments.topics.is_empty() {
+            cluster.delete_group(group).await?;
+            writeln!(out, "deleted {}", printable(group))?;
+            remove_configs(&mut cluster, group).await?;
+        }
+        for topic in &arguments.topics {
+            cluster.delete_share_offsets(group, topic).await?;
+            writeln!(out, "deleted the offsets of {} for {}", printable(group), printable(topic))?;
+        }
+    }
+    Ok(())
+}
+
+/// DeleteGroups keeps them, so that a new queue of the same name would get them.
+async fn remove_configs(cluster: &mut Cluster, group: &str) -> Result<(), CommandError> {
+    let resource = ConfigResource::Group(group);
+    let mut set = match cluster.describe_configs(resource).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(()),
+        described => described?,
+    };
+    set.retain(|entry| entry.source == ConfigSource::DynamicGroup && is_share_config(&entry.name));
+    let removals = Vec::from_iter(set.into_iter().map(|entry| ConfigChange::Delete(entry.name)));
+    if removals.is_empty() {
+        return Ok(());
+    }
+    cluster
+        .alter_configs(resource, &removals)
+        .await
+        .map_err(|error| failed(format!("the configs of {} remain: {error}", printable(group))))
 }

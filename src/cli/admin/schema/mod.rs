@@ -1,7 +1,6 @@
 //! `highwater schema`: the schema registry, through its REST API.
 
 mod register;
-mod settings;
 mod subjects;
 
 use std::io::Write;
@@ -59,13 +58,13 @@ Examples:
   highwater schema compatibility
   highwater schema compatibility orders-value --set FULL_TRANSITIVE
   highwater schema compatibility orders-value --reset")]
-    Compatibility(settings::CompatibilityArguments),
+    Compatibility(subjects::CompatibilityArguments),
     /// Show or change the mode of the registry or of a subject
     #[command(after_help = "\
 Examples:
   highwater schema mode --set READONLY
   highwater schema mode orders-value --set IMPORT --force")]
-    Mode(settings::ModeArguments),
+    Mode(subjects::ModeArguments),
 }
 
 /// The options of every subcommand.
@@ -88,9 +87,9 @@ pub fn run(command: &SchemaCommand, out: &mut dyn Write) -> Result<(), CommandEr
             SchemaCommand::Check(arguments) => register::check(arguments, out).await,
             SchemaCommand::Delete(arguments) => subjects::delete(arguments, out).await,
             SchemaCommand::Compatibility(arguments) => {
-                settings::compatibility(arguments, out).await
+                subjects::compatibility(arguments, out).await
             }
-            SchemaCommand::Mode(arguments) => settings::mode(arguments, out).await,
+            SchemaCommand::Mode(arguments) => subjects::mode(arguments, out).await,
         }
     })
 }

@@ -2,7 +2,6 @@
 
 mod alter;
 mod describe;
-mod trim;
 
 use std::io::Write;
 
@@ -61,7 +60,7 @@ Examples:
   highwater topic trim orders --partition 0 --before 4711 --execute
   # delete all records and keep the topic
   highwater topic trim orders --before end --execute")]
-    Trim(trim::TrimArguments),
+    Trim(alter::TrimArguments),
     /// Delete topics and all their records
     #[command(after_help = "\
 Examples:
@@ -118,7 +117,7 @@ pub fn run(command: TopicCommand, out: &mut dyn Write) -> Result<(), CommandErro
             TopicCommand::Configs(arguments) => alter::configs(&arguments, out).await,
             TopicCommand::Alter(arguments) => alter::alter(&arguments, out).await,
             TopicCommand::AddPartitions(arguments) => alter::add_partitions(&arguments, out).await,
-            TopicCommand::Trim(arguments) => trim::trim(&arguments, out).await,
+            TopicCommand::Trim(arguments) => alter::trim(&arguments, out).await,
             TopicCommand::Delete(arguments) => delete(&arguments, out).await,
         }
     })

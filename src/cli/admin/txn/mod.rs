@@ -1,9 +1,7 @@
 //! `highwater txn`: inspects and aborts transactions, like Kafka's `kafka-transactions.sh`.
 
-mod abort;
 mod describe;
 mod hanging;
-mod list;
 mod producers;
 
 use std::io::Write;
@@ -24,7 +22,7 @@ Examples:
   highwater txn list --longer-than PT1M
   # transactional ids that match a regular expression
   highwater txn list --pattern 'shipping-.*'")]
-    List(list::ListArguments),
+    List(describe::ListArguments),
     /// Show the producer, start time and partitions of transactions
     #[command(after_help = "Example:\n  highwater txn describe shipping-1 shipping-2")]
     Describe(describe::DescribeArguments),
@@ -52,7 +50,7 @@ Examples:
   highwater txn abort --topic orders --partition 0 --start-offset 4711
   highwater txn abort --topic orders --partition 0 --producer-id 1002 \\
     --producer-epoch 7 --coordinator-epoch 0")]
-    Abort(abort::AbortArguments),
+    Abort(producers::AbortArguments),
 }
 
 /// The options that select one partition.
@@ -74,11 +72,11 @@ fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
 pub fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
         match command {
-            TransactionCommand::List(arguments) => list::list(arguments, out).await,
+            TransactionCommand::List(arguments) => describe::list(arguments, out).await,
             TransactionCommand::Describe(arguments) => describe::describe(&arguments, out).await,
             TransactionCommand::Producers(arguments) => producers::list(&arguments, out).await,
             TransactionCommand::FindHanging(arguments) => hanging::find(&arguments, out).await,
-            TransactionCommand::Abort(arguments) => abort::abort(&arguments, out).await,
+            TransactionCommand::Abort(arguments) => producers::abort(&arguments, out).await,
         }
     })
 }

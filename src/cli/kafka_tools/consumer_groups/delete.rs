@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use highwater_cli_admin::group::scope::TopicScope;
+use highwater_cli_admin::group::TopicScope;
 use highwater_cli_base::kafka_tools::{ClientConfig, Exception, Failure, Flags};
 use highwater_cli_base::output::table::printable;
 use highwater_kafka::ErrorCode;

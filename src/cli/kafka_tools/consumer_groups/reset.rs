@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
+use highwater_cli_admin::group::TopicScope;
 use highwater_cli_admin::group::reset::{TargetArguments, commit, plan_resets, read_file};
-use highwater_cli_admin::group::scope::TopicScope;
 use highwater_cli_base::datetime::{parse_duration, parse_timestamp};
 use highwater_cli_base::kafka_tools::{ClientConfig, Failure, Flags, log, to_stderr};
 use highwater_coordinator::offset_reset::{PartitionOffsets, PlannedReset, Warning};

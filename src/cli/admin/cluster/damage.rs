@@ -1,4 +1,9 @@
-//! `highwater cluster repair`: adds a summary to each damaged write-ahead log that is closed, with
+//! Finds and repairs the damage in a cluster's store.
+//!
+//! `highwater cluster check` reads the metadata and every write-ahead log as an adoption would, and
+//! looks for each remote segment. It changes nothing, so brokers may be running.
+//!
+//! `highwater cluster repair` adds a summary to each damaged write-ahead log that is closed, with
 //! everything that can be salvaged from it. An adopter reads the newest summary, so nothing else
 //! changes, and an interrupted command has no effect.
 
@@ -7,17 +12,30 @@ use std::io::{self, Write};
 use clap::Args;
 use highwater_app::cluster::{Network, Services};
 use highwater_cli_base::{CommandError, failed};
-use highwater_cli_files::source_wals::ReadWal;
 use highwater_cli_files::source_wals::schedules::find_lost_firings;
+use highwater_cli_files::source_wals::{self, ReadWal};
 use highwater_config::BrokerSettings;
 use highwater_env::ByteBudget;
-use highwater_log::tiering::with_replacements;
+use highwater_log::tiering::{SegmentCheck, with_replacements};
+use highwater_metadata::Image;
+use highwater_metadata::etcd::{Cuts, View};
 use highwater_storage::remote::wal::{SummaryId, SummaryWriter};
 
-use super::check::{CheckArguments, Survey};
+use super::{ClusterArguments, READ_ATTEMPTS_MAX, WalStoreArguments, changes_too_fast};
 
 /// A summary that the log's broker began before it was fenced may still arrive.
 const SEQUENCE_STEP: u64 = 1 << 32;
+
+#[derive(Debug, Args)]
+pub struct CheckArguments {
+    /// Download every segment and verify its checksum, instead of comparing its size
+    #[arg(long)]
+    read_segments: bool,
+    #[command(flatten)]
+    wal_store: WalStoreArguments,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArguments,
+}
 
 #[derive(Debug, Args)]
 pub struct RepairArguments {
@@ -31,7 +49,92 @@ pub struct RepairArguments {
     pub(super) check: CheckArguments,
 }
 
-pub(super) fn run(
+/// The damage in a cluster's store.
+struct Survey {
+    view: View,
+    image: Image,
+    wals: Vec<ReadWal>,
+}
+
+pub(super) fn check(
+    arguments: &CheckArguments,
+    settings: &BrokerSettings,
+    network: &Network,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let services = arguments.wal_store.connect(settings, network)?;
+    let survey = Survey::take(arguments, &services, settings)?;
+    for wal in survey.wals.iter().filter(|wal| wal.is_damaged()) {
+        survey.write_losses(wal, out)?;
+    }
+    out.flush()?;
+    match survey.damaged_partitions() {
+        0 => {
+            let partitions = survey.image.partition_count;
+            Ok(writeln!(out, "No damage was found. Partitions checked: {partitions}.")?)
+        }
+        count => Err(failed(format_args!(
+            "damaged partitions: {count}. Restore the objects, or see `highwater cluster repair`"
+        ))),
+    }
+}
+
+impl Survey {
+    /// Blocks.
+    fn take(
+        arguments: &CheckArguments,
+        services: &Services,
+        settings: &BrokerSettings,
+    ) -> Result<Self, CommandError> {
+        let check =
+            if arguments.read_segments { SegmentCheck::Checksum } else { SegmentCheck::Size };
+        for attempts_left in (0..READ_ATTEMPTS_MAX).rev() {
+            let view = services.inspect().map_err(failed)?;
+            let Some(state) = &view.state else {
+                return Err(failed(services.refusal("it holds no cluster".to_owned())));
+            };
+            let image = services.read_image(&state.value, settings.memory_bytes);
+            let survey = image.and_then(|image| {
+                let cuts = Cuts::new();
+                let wals =
+                    source_wals::read_all(&services.store, &image, &view, &cuts, settings, check)?;
+                Ok(Self { view: view.clone(), image, wals })
+            });
+            let later = services.read_view().map_err(failed)?;
+            match survey {
+                Ok(survey) if survey.is_confirmed_by(&later) => return Ok(survey),
+                Err(error) if attempts_left == 0 || !may_have_replaced_objects(&view, &later) => {
+                    return Err(failed(services.restore_error(error)));
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Err(changes_too_fast())
+    }
+
+    /// A broker deletes objects only after it has committed a later summary, or after their
+    /// write-ahead log has been closed.
+    fn is_confirmed_by(&self, later: &View) -> bool {
+        let mut suspects = self.wals.iter().filter(|wal| wal.may_be_outdated());
+        suspects.all(|wal| later.wal(wal.id()).is_read_like(self.view.wal(wal.id())))
+    }
+
+    fn damaged_partitions(&self) -> usize {
+        self.wals.iter().map(|wal| wal.damaged_logs().len()).sum()
+    }
+
+    fn write_losses(&self, wal: &ReadWal, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{}:", wal.id())?;
+        wal.losses(&self.image).iter().try_for_each(|loss| writeln!(out, "  {loss}"))
+    }
+}
+
+fn may_have_replaced_objects(earlier: &View, later: &View) -> bool {
+    let head = |view: &View| view.state.as_ref().and_then(|state| state.value.head());
+    head(earlier) != head(later) || !earlier.has_same_wals_as(later)
+}
+
+pub(super) fn repair(
     arguments: &RepairArguments,
     settings: &BrokerSettings,
     network: &Network,

@@ -1,20 +1,24 @@
-//! `highwater cluster status`: the registered brokers, how many partitions each leads, and their
-//! requests to the store.
+//! The commands for the brokers of a running cluster.
+//!
+//! `highwater cluster status` shows the registered brokers, how many partitions each leads, and
+//! their requests to the store. `upgrade` raises the cluster version, which keeps earlier releases
+//! out, and `unregister` removes a stopped broker.
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_cli_base::output::{OutputArguments, format_count};
+use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{
     Client, Cluster, ClusterDescription, RegisteredBroker, Route, Topics,
 };
 use highwater_metadata::cluster_version::{FEATURE, NEWEST};
 use highwater_metadata::leaders::{is_coordinator_topic, is_user_topic};
+use highwater_types::BrokerId;
 use serde_json::{Value, json};
 
 /// A broker that hangs must not keep the operator from seeing the others.
@@ -28,7 +32,7 @@ pub struct StatusArguments {
     address: ConnectionArguments,
 }
 
-pub(super) async fn run(
+pub(super) async fn status(
     arguments: &StatusArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
@@ -149,4 +153,49 @@ impl<'a> Row<'a> {
             }),
         })
     }
+}
+
+#[derive(Debug, Args)]
+pub struct UpgradeArguments {
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn upgrade(
+    arguments: &UpgradeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    match cluster.feature_level(Route::Controller, FEATURE).await? {
+        None => Err(failed(
+            "the controller is a single node, or runs a release without cluster versions; restart \
+             every broker with this release first",
+        )),
+        Some(version @ NEWEST..) => {
+            Ok(writeln!(out, "The cluster has version {version} already.")?)
+        }
+        Some(version) => {
+            cluster.raise_feature(FEATURE, NEWEST).await?;
+            Ok(writeln!(out, "Raised the cluster version from {version} to {NEWEST}.")?)
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct UnregisterArguments {
+    /// The node id of the broker
+    #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    id: i32,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) async fn unregister(
+    arguments: &UnregisterArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let id = BrokerId::new(arguments.id);
+    cluster.unregister_broker(id).await?;
+    Ok(writeln!(out, "unregistered broker {id}")?)
 }
