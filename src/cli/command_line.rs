@@ -31,7 +31,7 @@ use highwater_env::{Disk, FileSystem};
 
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
-use super::{help, tips};
+use super::help;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -191,7 +191,7 @@ impl CommandLine {
         }
         let matches = parser().try_get_matches_from(words).map_err(|error| {
             let texts = words.iter().skip(1).map(|word| word.to_str().unwrap_or_default());
-            tips::improve(error, &Vec::from_iter(texts))
+            help::with_tip(error, &Vec::from_iter(texts))
         })?;
         let Root { action, broker } = Root::from_arg_matches(&matches)?;
         Ok(Self { command: action.map(|action| AnyCommand(Box::new(action))), broker })

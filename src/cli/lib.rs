@@ -17,9 +17,9 @@ mod reference;
 mod serve;
 #[cfg(test)]
 mod tests;
-mod tips;
+
+pub use highwater_cli_base::CommandError;
+pub use highwater_cli_base::broker_arguments::{BrokerArguments, SourcesError};
 
 pub use command_line::{AnyCommand, CommandLine};
 pub use entry::main;
-pub use highwater_cli_base::CommandError;
-pub use highwater_cli_base::broker_arguments::{BrokerArguments, SourcesError};

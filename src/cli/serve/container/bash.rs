@@ -10,7 +10,7 @@ use highwater_env::{self as env, FileSystem, write_atomically};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::intentions::{Intentions, commands};
+use super::access_settings::{Intentions, commands};
 use super::paths::{below, entries, read};
 use super::unused::has_jvm_options;
 

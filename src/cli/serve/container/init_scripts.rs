@@ -9,9 +9,8 @@ use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{FileSystem, write_atomically};
 use highwater_types::Timestamp;
 
-use super::access_settings::{AccessSettings, names_brokers_file};
+use super::access_settings::{AccessSettings, commands, names_brokers_file};
 use super::bash::{Bash, Report};
-use super::intentions::commands;
 use super::links::Links;
 use super::marker::{Fingerprint, MARKER, Marker, Run};
 use super::paths::{SCRIPTS_DIR, below, config_files, entries, mounted_files, read};

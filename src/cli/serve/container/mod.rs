@@ -15,7 +15,6 @@ mod access_settings;
 mod bash;
 mod dev;
 mod init_scripts;
-mod intentions;
 mod links;
 mod marker;
 mod paths;

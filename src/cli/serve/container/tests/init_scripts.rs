@@ -11,11 +11,11 @@ use tempfile::TempDir;
 use super::super::access_settings::AccessSettings;
 use super::super::bash::Report;
 use super::super::init_scripts::InitScripts;
-use super::super::intentions::Intentions;
 use super::super::links::Links;
 use super::super::paths::choose_config;
 use super::super::users::BitnamiUsers;
 use super::{root_with, variables};
+use crate::serve::container::access_settings::Intentions;
 
 fn run_scripts(
     root: &TempDir,
