@@ -3,10 +3,8 @@
 //! `--group`, the group assigns the partitions and keeps the positions.
 
 pub mod consumer;
-mod filter;
 mod format;
 mod printer;
-mod template;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -24,10 +22,9 @@ use self::consumer::{
     ConsumerOptions, GroupOptions, OffsetRange, OnSignal, Source, StartPosition, decode,
     offset_ranges, select_partitions,
 };
-use self::filter::RecordFilter;
 pub(super) use self::format::LineFormat;
-use self::printer::Printer;
-use self::template::Template;
+use self::format::Template;
+use self::printer::{Printer, RecordFilter};
 
 /// The maximum size of a fetch response.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;

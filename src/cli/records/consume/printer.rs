@@ -1,13 +1,14 @@
-//! Writes records to the output and applies the filters and `--max`.
+//! Writes records to the output, and applies `--max` and the options that select them by content.
 
 use std::io::Write;
 
+use clap::Args;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::Progress;
 use highwater_types::PartitionIndex;
+use regex::bytes::Regex;
 
 use super::consumer::{Consumer, ConsumerOptions};
-use super::filter::RecordFilter;
 use super::format::LineFormat;
 use crate::record::Record;
 #[cfg(feature = "gateway")]
@@ -121,4 +122,40 @@ impl<'a> Printer<'a> {
         }
         Ok(())
     }
+}
+
+// A group would commit the records that a filter has passed over.
+#[derive(Clone, Debug, Args)]
+#[group(multiple = true, conflicts_with = "group")]
+pub(super) struct RecordFilter {
+    /// Print only records with this key. Filters see keys and values after decoding
+    #[arg(long, value_name = "TEXT")]
+    key: Option<String>,
+    /// Print only records whose value contains a match of this regular expression
+    #[arg(long, value_name = "REGEX")]
+    grep: Option<Regex>,
+    /// Print only records with this header, and with this value if one is given; may be repeated
+    #[arg(long = "header", short = 'H', value_name = "NAME[=VALUE]")]
+    headers: Vec<String>,
+}
+
+impl RecordFilter {
+    #[cfg(feature = "gateway")]
+    fn reads_content(&self) -> bool {
+        self.key.is_some() || self.grep.is_some()
+    }
+
+    fn matches(&self, record: &Record) -> bool {
+        let value = record.value.as_deref();
+        self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
+            && self.grep.as_ref().is_none_or(|grep| value.is_some_and(|value| grep.is_match(value)))
+            && self.headers.iter().all(|wanted| has_header(record, wanted))
+    }
+}
+
+fn has_header(record: &Record, wanted: &str) -> bool {
+    record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
+        Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
+        None => name == wanted,
+    })
 }

@@ -3,7 +3,6 @@
 //! The lines of each read are sent immediately, so a typed line is produced at once and a file is
 //! sent in batches of the buffer size. One request per leader is in flight at a time.
 
-mod conversion;
 pub(super) mod parse;
 pub(super) mod sender;
 
@@ -11,18 +10,20 @@ use std::io::{self, BufRead, BufReader, Write};
 
 use clap::{Args, ValueEnum};
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::connect::{self, Connection, ConnectionArguments};
 use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_config::Codec;
 use highwater_kafka_client as client;
 
-use self::conversion::Conversion;
 use self::parse::{Line, Parser};
 use self::sender::Sender;
 pub(super) use self::sender::{describe_or_create, new_batch};
 use super::line_reader::{self, INPUT_BYTES, LineReader, Mode};
 use super::record::Header;
+use super::record::json::JsonRecord;
+#[cfg(feature = "gateway")]
+use crate::schema::RecordEncoder;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -244,5 +245,66 @@ async fn send_all(
         if length == 0 {
             return Ok(());
         }
+    }
+}
+
+/// Encodes the keys and values that have a format, or are payloads.
+struct Conversion {
+    has_formats: bool,
+    #[cfg(feature = "gateway")]
+    encoder: RecordEncoder,
+}
+
+#[cfg(feature = "gateway")]
+impl Conversion {
+    fn new(arguments: &ProduceArguments, connection: &Connection) -> Self {
+        let ProduceArguments { encode, topic, headers, .. } = arguments;
+        let encoder = encode.encoder(connection, topic, headers);
+        Self { has_formats: encode.is_given(), encoder }
+    }
+
+    async fn encode(&mut self, record: &mut JsonRecord) -> Result<(), String> {
+        self.encoder.encode(record).await
+    }
+}
+
+#[cfg(not(feature = "gateway"))]
+impl Conversion {
+    fn new(_: &ProduceArguments, _: &Connection) -> Self {
+        Self { has_formats: false }
+    }
+
+    async fn encode(&mut self, record: &mut JsonRecord) -> Result<(), String> {
+        match record.payloads {
+            [None, None] => Ok(()),
+            _ => Err("an object as key or value needs a build with the feature gateway".to_owned()),
+        }
+    }
+}
+
+impl Conversion {
+    /// Moves the lines that need encoding to `objects`, and encodes those. On an error, only the
+    /// objects before the line with that number are left.
+    async fn apply(
+        &mut self,
+        lines: &mut Vec<Line<'_>>,
+        objects: &mut Vec<(u64, JsonRecord)>,
+    ) -> Result<(), (u64, String)> {
+        if self.has_formats {
+            objects.extend(lines.drain(..).map(|line| {
+                let key = line.key.map(Vec::from);
+                let value = line.value.map(Vec::from);
+                (line.number, JsonRecord { key, value, ..JsonRecord::default() })
+            }));
+        }
+        for index in 0..objects.len() {
+            let (number, object) = &mut objects[index];
+            if let Err(error) = self.encode(object).await {
+                let number = *number;
+                objects.truncate(index);
+                return Err((number, error));
+            }
+        }
+        Ok(())
     }
 }

@@ -11,8 +11,8 @@ use highwater_gateway_schema::payload::{Encoding, Payload, PayloadFormat, Regist
 use highwater_layouts::InternalTopic;
 use highwater_records::schema_id::RecordPart;
 
+use super::FormatArguments;
 use super::client::RegistryArguments;
-use super::formats::FormatArguments;
 use super::schemas::{Purpose, Schemas, Wanted};
 use crate::record::Record;
 

@@ -10,8 +10,8 @@ use highwater_gateway_schema::payload::{Encoding, Payload, PayloadFormat};
 use highwater_records::schema_id::{RecordPart, Route, SchemaId};
 use serde_json::value::RawValue;
 
+use super::FormatArguments;
 use super::client::RegistryArguments;
-use super::formats::FormatArguments;
 use super::schemas::{Purpose, Schemas, Wanted};
 use crate::record::Header;
 use crate::record::json::JsonRecord;

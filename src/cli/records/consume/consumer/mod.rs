@@ -5,7 +5,6 @@
 //! confirms it once it has flushed the records. Only confirmed offsets are committed: after a
 //! crash, records can be delivered again, but none is skipped.
 
-mod decode;
 mod group;
 mod position;
 mod range;
@@ -23,9 +22,8 @@ use highwater_log::Isolation;
 use highwater_types::Offset;
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::decode::{DecodedFetch, decode};
 pub use self::position::StartPosition;
-pub(crate) use self::range::RangeReader;
+pub(crate) use self::range::{DecodedFetch, RangeReader, decode};
 pub use self::range::{OffsetRange, offset_ranges, select_partitions};
 use self::reader::Reader;
 use crate::record::Record;

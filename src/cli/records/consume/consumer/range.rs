@@ -1,18 +1,26 @@
-//! The range of offsets to read in each partition, and a reader of one such range.
+//! The range of offsets to read in each partition, a reader of one such range, and the decoding of
+//! the fetched records.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use highwater_cli_base::output::format_count;
 use highwater_cli_base::{CommandError, failed, usage};
-use highwater_kafka_client::{ClientError, Cluster, ClusterDescription, FetchFrom, OffsetAt};
-use highwater_log::Isolation;
+use highwater_kafka_client::{
+    ClientError, Cluster, ClusterDescription, FetchFrom, FetchedPartition, OffsetAt,
+};
+use highwater_log::{AbortedFilter, Isolation};
+use highwater_records::scan::scan;
 use highwater_types::{Offset, PartitionIndex};
 
 use super::StartPosition;
-use super::decode::{DecodedFetch, decode};
+use crate::record::{self, Record};
 
 const FETCH_BYTES: i32 = 1 << 20;
+
+/// Decoding stops at the first batch boundary after this much memory, which bounds what a response
+/// of highly compressed batches expands to. The rest is fetched again.
+const DECODED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub struct OffsetRange {
@@ -146,4 +154,36 @@ impl<'a> RangeReader<'a> {
         }
         Ok(None)
     }
+}
+
+/// The records at and after the fetch offset, without markers and aborted transactions.
+#[derive(Debug)]
+pub(crate) struct DecodedFetch {
+    pub records: Vec<Record>,
+    /// The size of the batches as they were fetched.
+    pub bytes: u64,
+    pub next_offset: Offset,
+}
+
+/// Decodes the records below `end`. The error is a message for the user.
+pub(crate) fn decode(partition: FetchedPartition, end: Offset) -> Result<DecodedFetch, String> {
+    let FetchedPartition { offset, fetched, aborted } = partition;
+    let mut aborted = AbortedFilter::new(aborted);
+    let mut decoded_bytes = 0;
+    let mut decoded = DecodedFetch { records: Vec::new(), bytes: 0, next_offset: offset };
+    for (_, stored) in scan(&fetched.records) {
+        let records = record::read(&stored)?;
+        if !stored.header().is_some_and(|header| aborted.is_aborted(&header)) {
+            decoded_bytes += records.iter().map(Record::memory_bytes).sum::<usize>();
+            let wanted =
+                records.into_iter().filter(|record| (offset..end).contains(&record.offset));
+            decoded.records.extend(wanted);
+        }
+        decoded.bytes += stored.bytes().len() as u64;
+        decoded.next_offset = stored.last_offset().plus(1).min(end).max(decoded.next_offset);
+        if decoded_bytes >= DECODED_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(decoded)
 }

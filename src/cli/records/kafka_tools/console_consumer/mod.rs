@@ -1,8 +1,6 @@
 //! `kafka-console-consumer`: prints records with the consumer of `highwater consume`.
 
-mod deserializer;
 mod formatter;
-mod offsets_formatter;
 mod options;
 
 use std::collections::HashMap;
@@ -186,7 +184,7 @@ impl Printer<'_> {
     ) -> Result<(), Failure> {
         let printed = match &self.format {
             Format::Fields(formatter) => formatter.write(partition, record, out),
-            Format::Offsets => offsets_formatter::write(record, out),
+            Format::Offsets => formatter::write_offset_commit(record, out),
         };
         // As in Kafka, a record that cannot be printed counts as consumed.
         self.count += usize::from(!matches!(printed, Err(Failure::Output(_))));
