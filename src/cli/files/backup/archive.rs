@@ -1,21 +1,20 @@
-//! Writes the archive: a tar stream in which each member is a separate zstd frame with a checksum.
-//! An interrupted archive can therefore be truncated to its last complete member and continued.
-//! `tar --zstd -xf` and `zstd -d | tar x` can read it.
+//! The archive: a tar stream in which each member is a separate zstd frame with a checksum. An
+//! interrupted archive can therefore be truncated to its last complete member and continued. `tar
+//! --zstd -xf` and `zstd -d | tar x` can read it.
 
 use std::io::{self, BufReader, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode, create_private};
 use highwater_storage::checksum;
 use highwater_types::Timestamp;
-use tar::{Builder, Header};
+use tar::{Builder, Entries, Entry, Header};
 use zstd::stream::write::Encoder;
 
 use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
 use super::plan::Contents;
-use super::shared_volume::SharedVolume;
 
 pub(super) struct ArchiveWriter<'a> {
     tar: Builder<FrameWriter<'a>>,
@@ -222,5 +221,133 @@ impl Write for Output<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// A volume that has both the archive and a log directory, and that the archive must not fill.
+#[derive(Debug)]
+pub(super) struct SharedVolume<'a> {
+    files: &'a dyn FileSystem,
+    log_dir: &'a Path,
+    /// `highwater.disk.floor.bytes`.
+    configured_floor_bytes: u64,
+}
+
+impl<'a> SharedVolume<'a> {
+    /// Returns `None` if `directory` is on another volume than each of the log directories.
+    pub(super) fn find(
+        files: &'a dyn FileSystem,
+        directory: &Path,
+        log_dirs: &'a [PathBuf],
+        configured_floor_bytes: u64,
+    ) -> Option<Self> {
+        let (device, _) = files.file_id(directory)?;
+        let log_dir =
+            log_dirs.iter().find(|path| files.file_id(path).is_some_and(|id| id.0 == device))?;
+        Some(Self { files, log_dir, configured_floor_bytes })
+    }
+
+    /// Leaves half as much again as the floor, so that producers are not refused meanwhile.
+    fn admit(&self, bytes: usize) -> io::Result<()> {
+        let space = self.files.space(self.log_dir)?;
+        let floor_bytes = space.floor_bytes(self.configured_floor_bytes);
+        if space.usable_bytes >= floor_bytes + floor_bytes / 2 + bytes as u64 {
+            return Ok(());
+        }
+        let cause = format!(
+            "the archive would take the free space that the broker needs in {}; write it to \
+             another volume",
+            self.log_dir.display()
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, cause))
+    }
+}
+
+/// Enough for three path components of 255 bytes.
+const NAME_BYTES_MAX: u64 = 1024;
+
+/// Returns the next file and its path. `entries` must be in raw mode, because the `tar` crate's own
+/// reader buffers a long name of whatever length its header claims.
+pub(super) fn next_member<'a, R: Read>(
+    entries: &mut Entries<'a, R>,
+) -> io::Result<Option<(PathBuf, Entry<'a, R>)>> {
+    let Some(mut entry) = entries.next().transpose()? else { return Ok(None) };
+    let mut path = entry.path()?.into_owned();
+    if entry.header().entry_type().is_gnu_longname() {
+        if entry.size() > NAME_BYTES_MAX {
+            let bytes = entry.size();
+            return Err(invalid(format!(
+                "a file name of {bytes} bytes exceeds the limit of {NAME_BYTES_MAX}"
+            )));
+        }
+        let mut name = String::new();
+        entry.read_to_string(&mut name)?;
+        path = name.trim_end_matches('\0').into();
+        entry = entries.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+    }
+    if !entry.header().entry_type().is_file() {
+        return Err(invalid(format!("{} is not a regular file", path.display())));
+    }
+    Ok(Some((path, entry)))
+}
+
+fn invalid(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_env::{Random, SeededRandom};
+    use tar::{Archive, Builder, EntryType, Header};
+
+    use super::*;
+
+    fn paths(archive: impl Read) -> io::Result<Vec<PathBuf>> {
+        let mut archive = Archive::new(archive);
+        let mut entries = archive.entries()?.raw(true);
+        let next = || next_member(&mut entries).transpose().map(|member| Ok(member?.0));
+        std::iter::from_fn(next).collect()
+    }
+
+    fn archive(paths: &[&str]) -> Vec<u8> {
+        let mut builder = Builder::new(Vec::new());
+        for path in paths {
+            let mut header = Header::new_gnu();
+            header.set_size(1);
+            builder.append_data(&mut header, path, &b"x"[..]).unwrap();
+        }
+        builder.into_inner().unwrap()
+    }
+
+    #[test]
+    fn the_longest_legal_path_is_read() {
+        let long = format!("dir12/{}-10000/{:020}.snapshot", "t".repeat(249), 0);
+        assert_eq!(paths(&archive(&[&long, "a"])[..]).unwrap(), [&long, "a"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn oversized_name_or_extension_is_rejected_before_it_is_read() {
+        for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader] {
+            let mut header = Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_size(1 << 40);
+            header.set_cksum();
+            let error = paths(header.as_bytes().chain(io::repeat(b'a'))).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn corrupt_archive_yields_an_error_or_bounded_names() {
+        let whole = archive(&[&"t".repeat(200), "a"]);
+        let random = SeededRandom::new(19);
+        for _ in 0..2000 {
+            let mut bytes = whole.clone();
+            bytes[random.next_u64() as usize % whole.len()] = random.next_u64() as u8;
+            bytes.truncate(whole.len() - random.next_u64() as usize % 2500);
+            for path in paths(&bytes[..]).unwrap_or_default() {
+                assert!(path.as_os_str().len() as u64 <= NAME_BYTES_MAX);
+            }
+        }
     }
 }

@@ -18,13 +18,11 @@ use highwater_metadata::{ConfigResource, Image};
 use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
-use highwater_storage::new_logs;
-use highwater_storage::{Checkpoint, DirectoryName};
+use highwater_storage::{Checkpoint, DirectoryName, new_logs};
 use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 
 use super::BackupError;
-use super::checkpoints::{CheckpointFile, TopicCreationTimes};
-use super::log_dirs::LogDirs;
+use super::log_dirs::{CheckpointFile, LogDirs, TopicCreationTimes};
 use super::losses::{self, Loss};
 use super::metadata::{self, MetadataFile, PinnedMetadata};
 use super::schedule_indexes::{self, PinnedIndex};

@@ -8,7 +8,6 @@
 
 mod archive;
 mod capture;
-mod checkpoints;
 mod copy;
 mod finalize;
 mod log_dirs;
@@ -21,12 +20,9 @@ pub mod restore;
 mod resume;
 mod rewind;
 mod schedule_indexes;
-mod selection;
 mod series;
-mod shared_volume;
 mod snapshot;
 mod stored_log;
-mod tar_reader;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -45,14 +41,13 @@ use highwater_cli_base::output::{format_count, joined};
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{DiskSpace, Env, FileSystem, raise_descriptor_limit};
 
-use self::archive::ArchiveWriter;
+use self::archive::{ArchiveWriter, SharedVolume};
 use self::copy::{Destination, copy};
 use self::log_dirs::LogDirs;
 use self::manifest::Manifest;
 use self::plan::Plan;
 use self::remote::RemoteSegments;
 use self::resume::ProgressFile;
-use self::shared_volume::SharedVolume;
 use self::snapshot::Snapshotter;
 use crate::stopped_node::allow_unenforced_acls;
 

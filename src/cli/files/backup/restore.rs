@@ -23,11 +23,11 @@ use highwater_types::Timestamp;
 use serde_json::json;
 use zstd::stream::read::Decoder;
 
+use super::archive::next_member;
 use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compaction};
 use super::manifest::{self, Manifest, Member};
 use super::rewind::{RestorePoint, RewindSummary, metadata_directory, rewind};
-use super::selection::select;
-use super::tar_reader::next_member;
+use super::series::select;
 use super::{
     CHUNK_BYTES, RestoreError, STANDARD_STREAM, summary, warn_about_problems, with_suffix,
 };

@@ -5,7 +5,6 @@
 //! continues after it.
 
 mod decode;
-mod entry;
 mod indexes;
 mod output;
 mod paths;
@@ -13,7 +12,6 @@ mod records;
 pub(super) mod scan;
 mod segment;
 mod small_files;
-mod stream;
 #[cfg(test)]
 mod tests;
 

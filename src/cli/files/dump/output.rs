@@ -1,14 +1,18 @@
-//! Writes entries as text or JSON lines, and counts problems.
+//! Writes entries as text or JSON lines, and counts problems. An entry is one line: a kind and an
+//! ordered list of fields.
 
 use std::io::{self, Write};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::{CommandError, failed};
+use highwater_cli_base::{CommandError, datetime, failed};
+use highwater_types::{Offset, Timestamp};
+use serde_json::Value;
 
 use super::DumpArguments;
-use super::entry::Entry;
 use super::paths::DumpFile;
 
 /// The maximum number of problems listed per file. Further ones are only counted.
@@ -116,4 +120,127 @@ impl<'a> Output<'a> {
         }
         Ok(())
     }
+}
+
+/// A batch, a record, an index entry or a checkpoint entry.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub kind: &'static str,
+    pub depth: usize,
+    fields: Vec<Field>,
+}
+
+#[derive(Clone, Debug)]
+struct Field {
+    name: &'static str,
+    value: FieldValue,
+    /// Text output omits fields that have their default value; JSON output has all fields.
+    in_text: bool,
+}
+
+#[derive(Clone, Debug)]
+enum FieldValue {
+    Json(Value),
+    /// Milliseconds since the Unix epoch in JSON, ISO 8601 in text.
+    Time(Timestamp),
+    Bytes(Vec<u8>),
+}
+
+impl Entry {
+    pub fn new(kind: &'static str) -> Self {
+        Self { kind, depth: 1, fields: Vec::new() }
+    }
+
+    /// The header line of one of a segment's files.
+    pub fn segment_file(what: &str, base: Offset, bytes: u64) -> Self {
+        Self::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes)
+    }
+
+    /// Indents the entry under the previous one.
+    pub fn nested(mut self) -> Self {
+        self.depth += 1;
+        self
+    }
+
+    pub fn with(self, name: &'static str, value: impl Into<Value>) -> Self {
+        self.push(name, FieldValue::Json(value.into()), true)
+    }
+
+    /// Like [`Self::with`], but text output omits the field if it equals `default`.
+    pub fn with_non_default(
+        self,
+        name: &'static str,
+        value: impl Into<Value>,
+        default: impl Into<Value>,
+    ) -> Self {
+        let value = value.into();
+        let in_text = value != default.into();
+        self.push(name, FieldValue::Json(value), in_text)
+    }
+
+    pub fn time(self, name: &'static str, at: Timestamp) -> Self {
+        self.push(name, FieldValue::Time(at), true)
+    }
+
+    /// Adds a key or value; `None` is null.
+    pub fn bytes(self, name: &'static str, bytes: Option<&[u8]>) -> Self {
+        match bytes {
+            Some(bytes) => self.push(name, FieldValue::Bytes(bytes.to_vec()), true),
+            None => self.with(name, Value::Null),
+        }
+    }
+
+    fn push(mut self, name: &'static str, value: FieldValue, in_text: bool) -> Self {
+        self.fields.push(Field { name, value, in_text });
+        self
+    }
+
+    /// Formats the entry as a JSON object whose first field is `file`, without a newline.
+    pub fn json(&self, file: &str) -> String {
+        let mut line = format!("{{\"file\":{},\"kind\":\"{}\"", Value::from(file), self.kind);
+        for Field { name, value, .. } in &self.fields {
+            let (suffix, value) = match value {
+                FieldValue::Json(value) => ("", value.clone()),
+                FieldValue::Time(at) => ("", Value::from(at.get())),
+                FieldValue::Bytes(bytes) => match str::from_utf8(bytes) {
+                    Ok(text) => ("", Value::from(text)),
+                    Err(_) => ("Base64", Value::from(base64(bytes))),
+                },
+            };
+            line.push_str(&format!(",\"{name}{suffix}\":{value}"));
+        }
+        line.push('}');
+        line
+    }
+
+    /// Formats the entry as text, without a newline.
+    pub fn text(&self) -> String {
+        let mut line = format!("{}{}", "  ".repeat(self.depth), self.kind);
+        for field in self.fields.iter().filter(|field| field.in_text) {
+            line.push_str(&format!(" {}={}", field.name, printable(&text(&field.value))));
+        }
+        line
+    }
+}
+
+fn text(value: &FieldValue) -> String {
+    match value {
+        // Quote strings only where necessary.
+        FieldValue::Json(Value::String(text)) if is_word(text) => text.clone(),
+        FieldValue::Json(value) => value.to_string(),
+        FieldValue::Time(at) => datetime::format_timestamp(*at),
+        FieldValue::Bytes(bytes) => match str::from_utf8(bytes) {
+            Ok(text) => Value::from(text).to_string(),
+            Err(_) => format!("\"{}\"", bytes.escape_ascii()),
+        },
+    }
+}
+
+fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "-_.:/+".contains(c))
+}
+
+/// Encodes bytes as Kafka's tools do in JSON.
+pub(super) fn base64(bytes: &[u8]) -> String {
+    STANDARD.encode(bytes)
 }

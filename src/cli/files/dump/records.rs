@@ -12,8 +12,7 @@ use serde_json::{Value, json};
 
 use super::OffsetRange;
 use super::decode::{self, Decoding, PayloadType};
-use super::entry::{Entry, base64};
-use super::output::Output;
+use super::output::{Entry, Output, base64};
 
 /// The limit on the decompressed size of a magic 0 or 1 wrapper message, which is decompressed in
 /// memory.

@@ -8,8 +8,7 @@ use highwater_records::batch::{BatchHeader, codec_of};
 use highwater_records::scan::{BatchDamage, StoredBatch};
 use highwater_types::Offset;
 
-use super::entry::Entry;
-use super::output::Output;
+use super::output::{Entry, Output};
 use super::paths::{DumpFile, FileKind};
 use super::records::RecordDump;
 use super::scan::{ScanItem, SegmentScanner};

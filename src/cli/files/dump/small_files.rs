@@ -11,8 +11,7 @@ use highwater_types::{Offset, TopicPartition};
 use serde_json::Value;
 
 use super::DumpError;
-use super::entry::Entry;
-use super::output::Output;
+use super::output::{Entry, Output};
 use super::paths::{DumpFile, FileKind};
 
 /// No valid file of these types is larger. A producer snapshot of this size would hold 5 million

@@ -17,9 +17,6 @@ mod compaction;
 mod coordinators;
 mod moved_records;
 mod point;
-mod purged_letters;
-mod share_state;
-mod waiting_letters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,11 +32,9 @@ use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetChe
 use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use self::compaction::CompactionCheck;
-use self::coordinators::{Constraints, Coordinators};
-use self::moved_records::MovedRecords;
+use self::coordinators::{Constraints, Coordinators, ShareStatesAt};
+use self::moved_records::{MovedRecords, WaitingLetters};
 use self::point::{ClockSetBack, Evidence, TruncationFinder};
-use self::share_state::ShareStatesAt;
-use self::waiting_letters::WaitingLetters;
 use super::RestoreError;
 use super::manifest::Manifest;
 use super::schedule_indexes::is_schedule;
@@ -336,7 +331,7 @@ impl<'a> Rewinder<'a> {
             self.finalize(kept, &log, image, &constraints).map_err(kept.io_error())?;
         }
         self.summary.missing.extend(self.moved_records.messages());
-        self.summary.missing.extend(purged_letters::messages(
+        self.summary.missing.extend(moved_records::purged_letters(
             &coordinators.redrive_positions(),
             &latest.redrive_positions(),
             &logs.iter().map(|kept| (&kept.name, kept.log_start)).collect(),

@@ -1,9 +1,11 @@
 //! Finds the records that a rewind would lose because they have moved to another topic since: a
-//! scheduled record that has fired, or a record whose waiting dead letter has been written. The
-//! rewind discards the copy, so the original must still be there to be copied again.
+//! scheduled record that has fired, a record whose waiting dead letter has been written, or a dead
+//! letter that has been redriven. The rewind discards the copy, so the original must still be there
+//! to be copied again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use highwater_log::schedule::firing_log::may_be_fired;
 use highwater_log::schedule::headers::Provenance;
@@ -11,7 +13,7 @@ use highwater_log::schedule::reading::for_each_record;
 use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
-use super::waiting_letters::WaitingLetters;
+use super::coordinators::RedrivePositions;
 use crate::backup::stored_log::{LogPosition, RestoredLog};
 
 /// By source partition.
@@ -156,5 +158,99 @@ impl<'a> LetterOrigin<'a> {
             offset: Offset::new(text("__dlq.errors.offset")?.parse().ok()?),
             group: text("__dlq.errors.group")?,
         })
+    }
+}
+
+/// The last offset of each range by its first. The ranges are disjoint.
+type Ranges = BTreeMap<Offset, Offset>;
+
+/// The records of one partition whose dead letters were not written at the restore point, by share
+/// group. They are kept as ranges, because one stored range can have any number of offsets. No
+/// group is without ranges.
+#[derive(Debug, Default)]
+pub(super) struct WaitingLetters(BTreeMap<Arc<str>, Ranges>);
+
+impl WaitingLetters {
+    pub(super) fn insert(&mut self, group: &Arc<str>, first: Offset, last: Offset) {
+        self.0.entry(Arc::clone(group)).or_default().insert(first, last);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, group: &str, offset: Offset) -> bool {
+        self.0.get(group).is_some_and(|ranges| last_overlap(ranges, offset, offset).is_some())
+    }
+
+    /// True if any group waits for an offset from `first` to `last`.
+    pub(super) fn overlaps(&self, first: Offset, last: Offset) -> bool {
+        self.0.values().any(|ranges| last_overlap(ranges, first, last).is_some())
+    }
+
+    /// Removes `offset` for all groups.
+    pub(super) fn remove(&mut self, offset: Offset) {
+        self.0.retain(|_, ranges| {
+            let Some((first, last)) = last_overlap(ranges, offset, offset) else { return true };
+            ranges.remove(&first);
+            if first < offset {
+                ranges.insert(first, offset.plus(-1));
+            }
+            if offset < last {
+                ranges.insert(offset.plus(1), last);
+            }
+            !ranges.is_empty()
+        });
+    }
+}
+
+fn last_overlap(ranges: &Ranges, first: Offset, last: Offset) -> Option<(Offset, Offset)> {
+    let (its_first, its_last) = ranges.range(..=last).next_back()?;
+    (first <= *its_last).then_some((*its_first, *its_last))
+}
+
+/// Describes the dead letters that may have been redriven and purged. An archive does not tell when
+/// a deleted one was written or deleted, so each counts that a redrive has passed after the restore
+/// point.
+///
+/// `then` are the positions at the restore point, and `latest` those at the end of the archive.
+pub(super) fn purged_letters(
+    then: &RedrivePositions,
+    latest: &RedrivePositions,
+    log_starts: &BTreeMap<&TopicPartition, Offset>,
+) -> BTreeSet<String> {
+    let mut messages = BTreeSet::new();
+    for (key @ (_, partition), position) in latest {
+        let Some(log_start) = log_starts.get(partition) else { continue };
+        let first = then.get(key).copied().unwrap_or(Offset::ZERO);
+        let end = *position.min(log_start);
+        if first < end {
+            messages.insert(format!(
+                "{partition}: the dead letters at the offsets {first} to {} may have been \
+                 waiting for a redrive, and were deleted",
+                end.plus(-1)
+            ));
+        }
+    }
+    messages
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_of_any_size_loses_exactly_the_removed_offsets() {
+        let at = Offset::new;
+        let mut waiting = WaitingLetters::default();
+        waiting.insert(&"large".into(), at(2), at(i64::MAX - 1));
+        waiting.insert(&"small".into(), at(4), at(4));
+        waiting.remove(at(2));
+        waiting.remove(at(4));
+        let left =
+            [1, 2, 3, 4, 5, i64::MAX - 1].map(|offset| waiting.contains("large", at(offset)));
+        assert_eq!(left, [false, false, true, false, true, true]);
+        assert!(!waiting.contains("small", at(4)) && !waiting.contains("small", at(3)));
+        assert!(!waiting.overlaps(at(0), at(2)) && waiting.overlaps(at(0), at(3)));
     }
 }

@@ -1,10 +1,9 @@
 //! Dumps the index files of a segment and verifies them against its `.log` file.
 //!
-//! Index entries and batches are in the same order, so a single pass over both files is enough,
-//! whatever their size.
-
-mod offsets;
-mod times;
+//! The offset index maps the last offset of a batch to its position. The time index maps the
+//! largest timestamp so far to the last offset of the first batch that reached it. Index entries
+//! and batches are in the same order, so a single pass over both files is enough, whatever their
+//! size.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,15 +11,13 @@ use std::path::{Path, PathBuf};
 use highwater_env::{FileSystem, OpenMode};
 use highwater_records::format::aborted_index::{self, ENTRY_LEN};
 use highwater_records::format::entries;
+use highwater_records::format::offset_index::{ENTRY_LEN as OFFSET_ENTRY_LEN, OffsetEntry};
+use highwater_records::format::time_index::{ENTRY_LEN as TIME_ENTRY_LEN, TimeEntry};
 use highwater_types::{Offset, Timestamp};
 
-pub(super) use self::offsets::OffsetIndex;
-pub(super) use self::times::TimeIndex;
-use super::entry::Entry;
-use super::output::Output;
+use super::output::{Entry, Output};
 use super::paths::DumpFile;
-use super::scan::{ScanItem, SegmentScanner};
-use super::stream::Entries;
+use super::scan::{Entries, ScanItem, SegmentScanner};
 use super::{DumpArguments, DumpError, OffsetRange};
 
 /// A larger file is not a plausible transaction index: it would list 30 million aborted
@@ -193,4 +190,186 @@ pub(super) fn dump_txn_index(
         Some(damage) => Ok(output.problem(None, &damage.to_string())?),
         None => Ok(()),
     }
+}
+
+/// Checks each entry against the previous entry and the segment.
+pub(super) struct OffsetIndex {
+    previous: OffsetEntry,
+    log: Option<SegmentCursor>,
+}
+
+impl IndexKind<OFFSET_ENTRY_LEN> for OffsetIndex {
+    type Entry = OffsetEntry;
+
+    const NAME: &'static str = "offset index";
+
+    fn begin(base: Offset, log: Option<SegmentCursor>) -> Self {
+        Self { previous: OffsetEntry { offset: base.plus(-1), position: 0 }, log }
+    }
+
+    fn may_be_zero(_file_bytes: u64) -> bool {
+        false
+    }
+
+    fn offset(entry: OffsetEntry) -> Offset {
+        entry.offset
+    }
+
+    fn show(entry: OffsetEntry) -> Entry {
+        let shown = Entry::new("entry").with("offset", entry.offset.get());
+        shown.with("position", u64::from(entry.position))
+    }
+
+    fn check(
+        &mut self,
+        at: u64,
+        entry: OffsetEntry,
+        output: &mut Output<'_>,
+    ) -> Result<(), DumpError> {
+        let previous = std::mem::replace(&mut self.previous, entry);
+        let in_order = check_offset_order(at, previous, entry, output)?;
+        match &mut self.log {
+            Some(log) if in_order => check_position(at, entry, log, output),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn check_offset_order(
+    at: u64,
+    previous: OffsetEntry,
+    entry: OffsetEntry,
+    output: &mut Output<'_>,
+) -> io::Result<bool> {
+    if entry.offset > previous.offset && entry.position > previous.position {
+        return Ok(true);
+    }
+    let text = format!(
+        "entries out of order: offset {} at {} follows offset {} at {}",
+        entry.offset, entry.position, previous.offset, previous.position
+    );
+    output.problem(Some(at), &text)?;
+    Ok(false)
+}
+
+/// As in Kafka, the batch at the indexed position must end with the indexed offset.
+fn check_position(
+    at: u64,
+    entry: OffsetEntry,
+    log: &mut SegmentCursor,
+    output: &mut Output<'_>,
+) -> Result<(), DumpError> {
+    let position = u64::from(entry.position);
+    while log.current.is_some_and(|batch| batch.position < position) {
+        log.advance().map_err(DumpError::Read)?;
+    }
+    let what = match log.current {
+        Some(batch) if batch.position == position && batch.last_offset == entry.offset => {
+            return Ok(());
+        }
+        Some(batch) if batch.position == position => {
+            format!("where the batch ends at offset {}", batch.last_offset)
+        }
+        Some(_) => "which is not the start of a batch".to_owned(),
+        None => format!("past the last batch of the {}-byte segment", log.scanner.end()),
+    };
+    let text =
+        format!("the entry for offset {} points to position {position}, {what}", entry.offset);
+    Ok(output.problem(Some(at), &text)?)
+}
+
+/// Checks each entry against the previous entry, the segment, and the largest timestamp of the
+/// batches before it.
+pub(super) struct TimeIndex {
+    previous: TimeEntry,
+    log: Option<SegmentCursor>,
+    largest: Timestamp,
+}
+
+impl IndexKind<TIME_ENTRY_LEN> for TimeIndex {
+    type Entry = TimeEntry;
+
+    const NAME: &'static str = "time index";
+
+    fn begin(base: Offset, log: Option<SegmentCursor>) -> Self {
+        let previous = TimeEntry { timestamp: Timestamp::NONE, offset: base };
+        Self { previous, log, largest: Timestamp::NONE }
+    }
+
+    /// A single all-zero entry is valid: a record with timestamp 0.
+    fn may_be_zero(file_bytes: u64) -> bool {
+        file_bytes <= TIME_ENTRY_LEN as u64
+    }
+
+    fn offset(entry: TimeEntry) -> Offset {
+        entry.offset
+    }
+
+    fn show(entry: TimeEntry) -> Entry {
+        let shown = Entry::new("entry").time("timestamp", entry.timestamp);
+        shown.with("offset", entry.offset.get())
+    }
+
+    fn check(
+        &mut self,
+        at: u64,
+        entry: TimeEntry,
+        output: &mut Output<'_>,
+    ) -> Result<(), DumpError> {
+        let previous = std::mem::replace(&mut self.previous, entry);
+        if check_time_order(at, previous, entry, output)? {
+            self.check_with_log(at, entry, output)?;
+        }
+        Ok(())
+    }
+}
+
+impl TimeIndex {
+    /// As in Kafka, a batch must end with the indexed offset and have the indexed timestamp. In
+    /// addition no earlier batch may have a larger timestamp, which lookups by timestamp rely on.
+    fn check_with_log(
+        &mut self,
+        at: u64,
+        entry: TimeEntry,
+        output: &mut Output<'_>,
+    ) -> Result<(), DumpError> {
+        let Some(log) = &mut self.log else { return Ok(()) };
+        while let Some(batch) = log.current.filter(|batch| batch.last_offset < entry.offset) {
+            self.largest = self.largest.max(batch.max_timestamp);
+            log.advance().map_err(DumpError::Read)?;
+        }
+        let what = match log.current {
+            Some(batch) if batch.last_offset != entry.offset => {
+                "which is not the last offset of a batch".to_owned()
+            }
+            Some(batch) if batch.max_timestamp != entry.timestamp => {
+                format!("but that batch has timestamp {}", batch.max_timestamp)
+            }
+            Some(_) if self.largest > entry.timestamp => {
+                format!("but an earlier record has timestamp {}", self.largest)
+            }
+            Some(_) => return Ok(()),
+            None => "which is past the last batch of the segment".to_owned(),
+        };
+        let text =
+            format!("timestamp {} is indexed at offset {}, {what}", entry.timestamp, entry.offset);
+        Ok(output.problem(Some(at), &text)?)
+    }
+}
+
+fn check_time_order(
+    at: u64,
+    previous: TimeEntry,
+    entry: TimeEntry,
+    output: &mut Output<'_>,
+) -> io::Result<bool> {
+    if entry.timestamp > previous.timestamp && entry.offset >= previous.offset {
+        return Ok(true);
+    }
+    let text = format!(
+        "entries out of order: timestamp {} at offset {} follows timestamp {} at offset {}",
+        entry.timestamp, entry.offset, previous.timestamp, previous.offset
+    );
+    output.problem(Some(at), &text)?;
+    Ok(false)
 }
