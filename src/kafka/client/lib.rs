@@ -28,7 +28,6 @@ mod log_dirs;
 mod metadata;
 pub mod mirroring;
 mod producer;
-mod quorum;
 mod quotas;
 mod retry;
 mod share_groups;
@@ -44,7 +43,7 @@ use futures_util::future::LocalBoxFuture;
 use highwater_security::ClientSecurity;
 use highwater_types::PartitionIndex;
 
-pub use self::brokers::{Reassignment, RegisteredBroker};
+pub use self::brokers::{Quorum, QuorumReplica, Reassignment, RegisteredBroker};
 pub use self::cluster::{Cluster, ClusterOptions, Completeness, Fetcher, Route};
 pub use self::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use self::connection::{Connect, REQUEST_TIMEOUT, complete_address};
@@ -63,7 +62,6 @@ pub use self::metadata::{
     BrokerAddress, ClusterDescription, PartitionDescription, TopicDescription, Topics,
 };
 pub use self::producer::{Producer, Sequence, Transactions};
-pub use self::quorum::{Quorum, QuorumReplica};
 pub use self::retry::{Backoff, Deadline};
 pub use self::share_groups::{ShareGroupDescription, ShareGroupMember, ShareOffset};
 pub use self::share_member::{Acquired, ShareMember, Verdict};

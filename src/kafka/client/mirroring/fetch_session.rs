@@ -7,15 +7,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::codec::{self, topic_name};
-use highwater_types::{LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
+use highwater_types::wire::{Malformed, Reader};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::fetch_response::{self, FLEXIBLE_FROM, FollowedRecords, Head, TOPIC_IDS_FROM, TopicKey};
 use crate::{Client, ClientError};
 
 /// The first version that checks the leader epoch, of Kafka 2.1.
 const VERSION_MIN: i16 = 9;
+const PREFERRED_REPLICA_FROM: i16 = 11;
+const FLEXIBLE_FROM: i16 = 12;
+const TOPIC_IDS_FROM: i16 = 13;
+const DIVERGING_EPOCH_TAG: u32 = 0;
 const NEW_SESSION: i32 = 0;
 const NO_SESSION: i32 = -1;
 
@@ -161,7 +165,7 @@ impl FetchSession {
 
     fn read(&mut self, client: &mut Client, body: &Bytes) -> Result<Fetched, ClientError> {
         let mut fetched = Fetched::new();
-        let head = fetch_response::read(body, self.version, |topic, partition, code, records| {
+        let head = read_response(body, self.version, |topic, partition, code, records| {
             let topic = match topic {
                 TopicKey::Name(name) => TopicName::new(name).ok(),
                 TopicKey::Id(id) => self.topics_by_id.get(&id).cloned(),
@@ -262,4 +266,84 @@ impl FetchSession {
             .with_topic_id(codec::id_to_wire(id))
             .with_partitions(requested)
     }
+}
+
+/// What the leader has responded for one partition.
+#[derive(Clone, Debug)]
+pub struct FollowedRecords {
+    /// The last batch may be incomplete.
+    pub records: Bytes,
+    pub high_watermark: Offset,
+    pub log_start: Offset,
+    /// The leader's log does not reach the fetch offset in the last fetched epoch, but only this.
+    pub diverges_at: Option<Offset>,
+}
+
+struct Head {
+    throttle_time_ms: i32,
+    error_code: i16,
+    session_id: i32,
+}
+
+#[derive(Clone, Copy)]
+enum TopicKey<'a> {
+    Name(&'a str),
+    Id(TopicId),
+}
+
+/// Reads a Fetch response of versions 9 to 13, and passes each partition to `visit`, with its error
+/// code. Nothing is allocated for what it claims to contain, and its records stay slices of `body`.
+fn read_response(
+    body: &Bytes,
+    version: i16,
+    mut visit: impl FnMut(TopicKey<'_>, PartitionIndex, i16, FollowedRecords),
+) -> Result<Head, Malformed> {
+    let reader = &mut Reader::new(body, version >= FLEXIBLE_FROM);
+    let head = Head {
+        throttle_time_ms: reader.int32()?,
+        error_code: reader.int16()?,
+        session_id: reader.int32()?,
+    };
+    for _ in 0..reader.elements(1)? {
+        let topic = match version >= TOPIC_IDS_FROM {
+            true => TopicKey::Id(reader.uuid()?),
+            false => TopicKey::Name(reader.text()?),
+        };
+        for _ in 0..reader.elements(1)? {
+            let index = PartitionIndex::new(reader.int32()?);
+            let error_code = reader.int16()?;
+            visit(topic, index, error_code, read_partition(body, reader, version)?);
+        }
+        reader.skip_tags()?;
+    }
+    Ok(head)
+}
+
+fn read_partition(
+    body: &Bytes,
+    reader: &mut Reader<'_>,
+    version: i16,
+) -> Result<FollowedRecords, Malformed> {
+    /// A producer id and a first offset.
+    const ABORTED_BYTES: usize = 16;
+    let high_watermark = Offset::new(reader.int64()?);
+    let _last_stable_offset = reader.int64()?;
+    let log_start = Offset::new(reader.int64()?);
+    for _ in 0..reader.elements(ABORTED_BYTES)? {
+        reader.take(ABORTED_BYTES)?;
+        reader.skip_tags()?;
+    }
+    if version >= PREFERRED_REPLICA_FROM {
+        reader.int32()?;
+    }
+    let records = body.slice_ref(reader.nullable_bytes()?.unwrap_or_default());
+    let mut diverges_at = None;
+    for _ in 0..reader.tag_count()? {
+        if let (DIVERGING_EPOCH_TAG, value) = reader.tagged_field()? {
+            let mut value = Reader::new(value, true);
+            let _epoch = value.int32()?;
+            diverges_at = Some(Offset::new(value.int64()?)).filter(|end| *end >= Offset::ZERO);
+        }
+    }
+    Ok(FollowedRecords { records, high_watermark, log_start, diverges_at })
 }

@@ -1,7 +1,6 @@
 //! The requests with which a mirror follows the leader of many partitions, and the request of the
 //! commands `highwater mirror`.
 
-mod fetch_response;
 mod fetch_session;
 
 use std::collections::HashMap;
@@ -16,8 +15,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
-pub use self::fetch_response::FollowedRecords;
-pub use self::fetch_session::{FetchLimits, FetchSession, Position};
+pub use self::fetch_session::{FetchLimits, FetchSession, FollowedRecords, Position};
 use super::data::LIST_OFFSETS_VERSION;
 use super::{Client, ClientError, OffsetAt};
 
