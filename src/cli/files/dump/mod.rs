@@ -8,7 +8,6 @@ mod decode;
 mod indexes;
 mod output;
 mod paths;
-mod records;
 pub(super) mod scan;
 mod segment;
 mod small_files;
