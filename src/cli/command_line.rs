@@ -73,7 +73,6 @@ pub struct CommandLine {
     pub broker: BrokerArguments,
 }
 
-/// Any subcommand.
 #[derive(Debug)]
 pub struct AnyCommand(Box<Action>);
 
@@ -214,7 +213,6 @@ impl AnyCommand {
         Some(arguments)
     }
 
-    /// Runs the subcommand and writes its output to `out`.
     pub fn run(self, out: &mut dyn Write) -> Result<(), CommandError> {
         self.run_on_disk(Arc::new(Disk), out)
     }

@@ -42,7 +42,6 @@ pub struct BrokerArguments {
     pub mirror_config: Option<String>,
 }
 
-/// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SourcesError {
     #[error("cannot read the configuration file {}: {reason}", .path.display())]

@@ -44,12 +44,10 @@ impl CommandError {
     }
 }
 
-/// A [`CommandError::Usage`] with the text of `cause`.
 pub fn usage(cause: impl Display) -> CommandError {
     CommandError::Usage(cause.to_string())
 }
 
-/// A [`CommandError::Failed`] with the text of `cause`.
 pub fn failed(cause: impl Display) -> CommandError {
     CommandError::Failed(cause.to_string())
 }

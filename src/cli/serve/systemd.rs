@@ -15,7 +15,6 @@ use sd_notify::NotifyState;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::task::JoinHandle;
 
-/// The longest time between two notifications.
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The shortest time between two periodic notifications, whatever `WatchdogSec` is.
@@ -80,7 +79,6 @@ impl Systemd {
         self.enter(Stage::JoiningAgain);
     }
 
-    /// Reports that shutdown has begun.
     pub(super) fn stopping(&self) {
         self.enter(Stage::Stopping);
     }

@@ -74,7 +74,6 @@ impl Cluster {
 }
 
 impl Client {
-    /// The ACLs that `filter` selects.
     pub async fn describe_acls(
         &mut self,
         filter: AclFields<Option<&str>>,

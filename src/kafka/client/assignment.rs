@@ -18,10 +18,8 @@ use super::PartitionKey;
 const TOPIC_LEN_MIN: usize = 6;
 const PARTITION_LEN: usize = 4;
 
-/// The topics of each member, by member id.
 pub type Subscriptions = BTreeMap<String, BTreeSet<String>>;
 
-/// The number of partitions of each topic.
 pub type PartitionCounts = BTreeMap<String, usize>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

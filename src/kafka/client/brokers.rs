@@ -41,7 +41,6 @@ pub struct RegisteredBroker {
     pub is_fenced: bool,
 }
 
-/// The new replicas of a partition.
 #[derive(Clone, Debug)]
 pub struct Reassignment {
     pub topic: String,

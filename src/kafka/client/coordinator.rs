@@ -10,10 +10,8 @@ use super::{Client, ClientError};
 const FIND_COORDINATOR_VERSION: i16 = 5;
 /// The first version that takes a list of keys.
 const BATCHED_FROM: i16 = 4;
-/// The most keys in one request.
 const KEYS_MAX: usize = 100;
 
-/// The key whose coordinator is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coordinated<'a> {
     Group(&'a str),

@@ -40,7 +40,6 @@ pub enum Acks {
     All,
 }
 
-/// The destination of a produce request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceTo<'a> {
     pub topic: &'a str,
@@ -48,7 +47,6 @@ pub struct ProduceTo<'a> {
     pub acks: Acks,
 }
 
-/// Where to fetch from in one partition.
 #[derive(Clone, Debug)]
 pub(super) struct FetchPosition {
     pub(super) key: PartitionKey,
@@ -77,7 +75,6 @@ pub struct Fetched {
     pub log_start: Offset,
 }
 
-/// The records of one partition in a fetch response.
 #[derive(Debug)]
 pub struct FetchedPartition {
     pub offset: Offset,
@@ -95,7 +92,6 @@ pub(super) struct FetchLimits {
     pub isolation: Isolation,
 }
 
-/// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {
     Earliest,
@@ -103,7 +99,6 @@ pub enum OffsetAt {
     Latest,
     /// The first record at or after this time.
     Time(Timestamp),
-    /// The record with the largest timestamp.
     LargestTimestamp,
 }
 
@@ -117,7 +112,6 @@ pub struct ListedOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A partition and the result of its offset lookup.
 pub type ListedPartition = (PartitionIndex, Result<ListedOffset, ClientError>);
 
 impl Acks {

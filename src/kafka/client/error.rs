@@ -16,7 +16,6 @@ const TRANSIENT_CODES: [ErrorCode; 6] = [
     ErrorCode::KafkaStorageError,
 ];
 
-/// Why a client call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("cannot connect to {address}: {source}")]

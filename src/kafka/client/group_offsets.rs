@@ -32,7 +32,6 @@ const OFFSET_DELETE_VERSION: i16 = 0;
 /// The generation id of a commit from outside the group.
 const NO_GENERATION: i32 = -1;
 
-/// A partition and the offset that a group has committed for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub topic: String,
@@ -43,7 +42,6 @@ pub struct CommittedOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The result of a request for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOutcome {
     pub topic: String,

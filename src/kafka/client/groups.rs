@@ -37,7 +37,6 @@ const DEAD: &str = "Dead";
 /// assignment format.
 pub(super) const CONSUMER_PROTOCOL: &str = "consumer";
 
-/// An entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
     pub group: String,

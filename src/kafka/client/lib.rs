@@ -95,7 +95,6 @@ impl Client {
         Ok(Self { connection })
     }
 
-    /// The address to which the connection was opened.
     fn address(&self) -> &str {
         self.connection.address()
     }

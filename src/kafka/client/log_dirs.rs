@@ -13,7 +13,6 @@ use super::{Client, ClientError, Cluster};
 const DESCRIBE_VERSION: i16 = 4;
 const ALTER_VERSION: i16 = 2;
 
-/// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
     /// The absolute path.

@@ -23,7 +23,6 @@ const UNKNOWN_RESPONSES_MAX: u32 = 7;
 /// The number of requests while a new topic has no leader, over about ten seconds.
 const LEADERLESS_RESPONSES_MAX: u32 = 15;
 
-/// Which topics to describe.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
     All,
@@ -35,7 +34,6 @@ pub enum Topics<'a> {
 /// The cluster metadata reported by one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// The cluster id, if the broker reports one.
     pub cluster_id: Option<String>,
     /// The node id of the controller, or -1 if unknown.
     pub controller: i32,
@@ -86,7 +84,6 @@ pub struct PartitionDescription {
     pub isr: Vec<i32>,
 }
 
-/// Whether a metadata request may create the topics that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AutoCreate {
     Allowed,

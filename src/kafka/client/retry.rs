@@ -24,7 +24,6 @@ impl Backoff {
     }
 }
 
-/// Retries with exponential backoff until a timeout.
 #[derive(Debug)]
 pub struct Deadline {
     /// Started when the deadline was set.

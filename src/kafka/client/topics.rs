@@ -48,7 +48,6 @@ pub struct NewTopic<'a> {
     pub replication_factor: Option<i16>,
     /// Topic configs that override the defaults.
     pub configs: &'a [(String, String)],
-    /// Whether to validate the request without creating the topic.
     pub validate_only: bool,
 }
 
@@ -71,7 +70,6 @@ impl Cluster {
             .await
     }
 
-    /// Deletes a topic with all its records.
     pub async fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
         self.on(Route::Controller, async |client| client.delete_topic(name).await).await?;
         self.forget_leaders(name);
@@ -193,7 +191,6 @@ impl Client {
         ClientError::check(result.error_code, message, || format!("topic {}", topic.name))
     }
 
-    /// Deletes a topic with all its records.
     pub async fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
         let mut request = DeleteTopicsRequest::default().with_timeout_ms(CHANGE_TIMEOUT_MS);
         let version =

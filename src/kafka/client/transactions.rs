@@ -41,7 +41,6 @@ pub struct TransactionFilter {
     pub pattern: Option<String>,
 }
 
-/// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
     pub id: String,
@@ -50,7 +49,6 @@ pub struct ListedTransaction {
     pub state: String,
 }
 
-/// A transaction with its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionDescription {
     pub id: String,
@@ -68,7 +66,6 @@ pub struct TransactionDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
     pub producer: ProducerIdAndEpoch,
-    /// The sequence number of its last record.
     pub last_sequence: i32,
     /// The timestamp of its last batch.
     pub last_timestamp: Timestamp,

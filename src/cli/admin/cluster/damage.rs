@@ -49,7 +49,6 @@ pub struct RepairArguments {
     pub(super) check: CheckArguments,
 }
 
-/// The damage in a cluster's store.
 struct Survey {
     view: View,
     image: Image,

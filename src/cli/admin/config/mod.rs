@@ -273,7 +273,6 @@ fn check_security(settings: &BrokerSettings) -> Result<(), CommandError> {
     )
 }
 
-/// Wraps text at spaces into lines of at most `width` characters.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {

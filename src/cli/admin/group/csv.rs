@@ -25,7 +25,6 @@ pub struct Entry {
     pub(super) offset: i64,
 }
 
-/// The column layout of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Columns {
     count: usize,

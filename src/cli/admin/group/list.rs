@@ -41,7 +41,6 @@ pub struct ListArguments {
     address: ConnectionArguments,
 }
 
-/// A listed group with its member count and committed offsets.
 struct Row {
     listed: ListedGroup,
     members: Option<usize>,

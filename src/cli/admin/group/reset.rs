@@ -299,7 +299,6 @@ async fn current_offsets(
     partitions.into_iter().map(current).collect()
 }
 
-/// Resolves the target of each partition.
 async fn targets(
     cluster: &mut Cluster,
     goal: &TargetArguments,

@@ -41,7 +41,6 @@ pub struct HangingArguments {
     address: ConnectionArguments,
 }
 
-/// A transaction that is open in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct OpenTransaction {
     topic: String,

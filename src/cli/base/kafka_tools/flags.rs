@@ -9,7 +9,6 @@ use std::str::FromStr;
 
 use super::failure::Failure;
 
-/// An option of a tool.
 #[derive(Debug)]
 pub struct Flag {
     /// The name, followed by any other spellings, separated by `|`.

@@ -22,7 +22,6 @@ pub type Run = fn(&Flags, &mut dyn Write) -> Result<(), Failure>;
 /// Prints an exception, given the tool's arguments, and returns the exit code.
 pub type Report = fn(&Exception, &[String], &mut dyn Write) -> io::Result<ExitCode>;
 
-/// One of Kafka's tools.
 #[derive(Debug)]
 pub struct Tool {
     pub name: &'static str,

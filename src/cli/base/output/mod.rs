@@ -38,7 +38,6 @@ impl OutputArguments {
         self.output == Format::Json
     }
 
-    /// Writes a result in the requested format.
     pub fn write(
         self,
         out: &mut dyn Write,

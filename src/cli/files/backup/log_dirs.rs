@@ -26,12 +26,10 @@ use highwater_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use super::BackupError;
 
-/// The log directories of a node with their `meta.properties`.
 #[derive(Debug)]
 pub(super) struct LogDirs {
     pub paths: Vec<PathBuf>,
     pub identities: Vec<MetaProperties>,
-    /// The index of the directory that holds the metadata log.
     pub metadata_index: usize,
 }
 
@@ -195,14 +193,12 @@ fn unfinished_rounds(files: &dyn FileSystem, root: &Path) -> io::Result<Vec<(Str
 /// How far a file's modification time can lag the clock: one kernel tick.
 const MODIFIED_LAG_MS: i64 = 10;
 
-/// The creation times of the topics in a metadata image.
 #[derive(Debug)]
 pub(super) struct TopicCreationTimes<'a> {
     pub image: &'a Image,
     pub created: HashMap<TopicId, Timestamp>,
 }
 
-/// A checkpoint file with its parsed entries.
 #[derive(Debug)]
 pub(super) struct CheckpointFile {
     bytes: Vec<u8>,

@@ -63,9 +63,7 @@ impl Member {
 pub(crate) struct Manifest {
     pub cluster_id: String,
     pub node_id: i32,
-    /// The time of the consistent snapshot.
     pub snapshot_time: Timestamp,
-    /// The number of log directories.
     pub directories: usize,
     pub partitions: u64,
     /// The cleaner's offset of each compacted log, by partition directory name. Below it, records

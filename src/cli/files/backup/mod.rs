@@ -54,7 +54,6 @@ use crate::stopped_node::allow_unenforced_acls;
 /// The archive name that means standard output or standard input.
 const STANDARD_STREAM: &str = "-";
 
-/// The maximum number of partitions or problems listed in one message.
 const LISTED_MAX: usize = 20;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -180,7 +179,6 @@ enum RestoreError {
     /// The target directories cannot be used, or the archive lacks data from the restore point.
     #[error("{0}")]
     Refused(String),
-    /// The archive is corrupt or truncated.
     #[error("{}: {reason}", .path.display())]
     Damaged { path: PathBuf, reason: String },
     #[error("{}: {source}", .path.display())]

@@ -40,7 +40,6 @@ pub(super) struct Source {
     pub origin: Origin,
 }
 
-/// Where the contents of a file come from.
 #[derive(Clone, Debug)]
 pub(super) enum Origin {
     Prefix(Prefix),
@@ -67,7 +66,6 @@ pub(super) struct Prefix {
     pub remote: Option<RemoteSource>,
 }
 
-/// The contents of a source, ready to be copied.
 pub(super) enum Contents {
     Prefix(Arc<dyn File>, u64),
     Bytes(Vec<u8>),
@@ -227,7 +225,6 @@ fn read_small_file(
     Ok(bytes.map(Contents::Bytes))
 }
 
-/// The sources for the metadata log and its snapshots.
 fn metadata(log_dirs: &LogDirs, capture: &Capture) -> Result<Vec<Source>, BackupError> {
     let root = log_dirs.metadata_index;
     let directory = log_dirs.metadata_path();

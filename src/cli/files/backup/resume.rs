@@ -133,7 +133,6 @@ impl ProgressFile {
         Ok(())
     }
 
-    /// Removes the progress file and the partial archive.
     pub fn remove(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
         for path in [progress_path(archive), partial_path(archive)] {
             files.remove_if_there(&path)?;

@@ -45,9 +45,7 @@ pub(super) struct LogEnd {
     /// The byte position of the next batch in the last segment.
     position: u64,
     epoch: LeaderEpoch,
-    /// Producers with an open transaction.
     pub open: BTreeMap<ProducerId, OpenTransaction>,
-    /// The timestamp of each producer's last transaction marker.
     last_markers: BTreeMap<ProducerId, Timestamp>,
 }
 
@@ -55,7 +53,6 @@ pub(super) struct LogEnd {
 pub(super) struct OpenTransaction {
     /// The producer, with the epoch of its last batch.
     pub producer: ProducerIdAndEpoch,
-    /// The timestamp of the producer's previous transaction marker.
     pub previous_marker: Timestamp,
 }
 
@@ -68,7 +65,6 @@ impl<'a> RestoredLog<'a> {
         Ok(Self { files, directory: directory.to_owned(), segments })
     }
 
-    /// The base offset of the first segment.
     pub fn base_offset(&self) -> Offset {
         self.segments.first().copied().unwrap_or(Offset::ZERO)
     }
@@ -106,7 +102,6 @@ impl<'a> RestoredLog<'a> {
         self.open(*last, OpenMode::Existing)?.set_len(end.position)
     }
 
-    /// Scans the whole log and returns the state at its end.
     pub fn read_end(&self) -> io::Result<LogEnd> {
         let mut ending = LogEnd {
             log_end_offset: self.segments.last().copied().unwrap_or(Offset::ZERO),

@@ -30,7 +30,6 @@ pub(super) struct Report {
     pub(super) timed_topics: Vec<String>,
     /// The topics of a mirror that have not been promoted.
     pub(super) read_only_topics: Vec<String>,
-    /// The reasons why the broker would refuse to start.
     pub(super) refusals: Vec<String>,
     /// The partitions, coordinators and log directories that would be offline.
     pub(super) failures: Vec<String>,

@@ -163,7 +163,6 @@ fn dump_file(
     }
 }
 
-/// Why a file could not be dumped completely.
 #[derive(Debug, thiserror::Error)]
 enum DumpError {
     /// Reading failed, or the file has been deleted.

@@ -19,7 +19,6 @@ pub(super) struct DumpFile {
     pub directory: DirectoryName,
 }
 
-/// The type of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileKind {
     /// `<base>.log`.

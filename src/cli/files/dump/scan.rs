@@ -21,7 +21,6 @@ const RESYNC_READ_FACTOR: u64 = 4;
 /// The number of bytes needed to determine the size of a batch.
 const PREFIX_LEN: usize = MAGIC_END + 1;
 
-/// The next item in a segment.
 pub(crate) enum ScanItem<'a> {
     /// A correctly framed batch, with its validation error if any.
     Batch { position: u64, batch: StoredBatch<'a>, damage: Option<BatchDamage> },
@@ -34,13 +33,11 @@ pub(crate) enum ScanItem<'a> {
     Growing { from: u64 },
 }
 
-/// A scan over one segment file.
 pub(crate) struct SegmentScanner {
     window: Window,
     position: u64,
     resync_bytes_read: u64,
     verifies: bool,
-    /// The lowest offset that the next batch can have.
     next_offset_min: Offset,
 }
 
@@ -62,7 +59,6 @@ impl SegmentScanner {
         Self { verifies: false, ..self }
     }
 
-    /// The position at which the scan ends.
     pub fn end(&self) -> u64 {
         self.window.end()
     }
@@ -250,7 +246,6 @@ impl Window {
     }
 }
 
-/// Reads a file as a sequence of fixed-size entries.
 pub(super) struct Entries<const LEN: usize> {
     window: Window,
     position: u64,

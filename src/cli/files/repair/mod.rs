@@ -78,14 +78,12 @@ pub struct RepairArguments {
     execute: bool,
 }
 
-/// How to repair a damaged log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Strategy {
     DropDamaged,
     Truncate,
 }
 
-/// One run of the command.
 struct Repair<'a> {
     arguments: &'a RepairArguments,
     settings: BrokerSettings,

@@ -53,7 +53,6 @@ impl<'a, Row> Table<'a, Row> {
     }
 }
 
-/// A cell that may have no value.
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value
         .map(|value| value.to_string())

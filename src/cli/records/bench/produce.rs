@@ -250,7 +250,6 @@ impl Latencies {
         self.max_ms = self.max_ms.max(millis);
     }
 
-    /// The line for one reporting interval.
     pub fn interval_line(&self, elapsed: Duration, record_bytes: u32) -> String {
         let (rate, megabytes, average) = self.rates(elapsed, record_bytes);
         format!(
@@ -260,7 +259,6 @@ impl Latencies {
         )
     }
 
-    /// The line for the whole run.
     pub fn summary_line(&self, elapsed: Duration, record_bytes: u32) -> String {
         let (rate, megabytes, average) = self.rates(elapsed, record_bytes);
         let [p50, p95, p99, p999] = [500, 950, 990, 999].map(|per_mille| self.quantile(per_mille));

@@ -26,7 +26,6 @@ pub(super) use self::format::LineFormat;
 use self::format::Template;
 use self::printer::{Printer, RecordFilter};
 
-/// The maximum size of a fetch response.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 
 #[derive(Clone, Debug, Args)]
@@ -169,7 +168,6 @@ pub fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), Comm
     connect::run(consume(&arguments, out))
 }
 
-/// Writes the requested records to `out`.
 async fn consume(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let connection = arguments.address.resolve()?;
     let mut printer = Printer::new(&arguments.format, &arguments.filter, arguments.max, out);

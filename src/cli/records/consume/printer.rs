@@ -106,7 +106,6 @@ impl<'a> Printer<'a> {
         Ok(matches)
     }
 
-    /// Prints what a consumer delivers.
     pub async fn print_all(&mut self, options: ConsumerOptions) -> Result<(), CommandError> {
         let mut consumer = Consumer::start(options)?;
         let printed = self.print_deliveries(&mut consumer).await;

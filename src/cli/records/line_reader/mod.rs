@@ -12,7 +12,6 @@ use std::ops::Range;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use highwater_config::UNDECODED;
 
-/// The size of the input buffer.
 pub(super) const INPUT_BYTES: usize = 512 * 1024;
 
 /// Kafka's default `socket.request.max.bytes`.
@@ -24,7 +23,6 @@ const CARRIAGE_RETURNS_MAX: u64 = 2;
 
 const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// How the input is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Text,

@@ -39,7 +39,6 @@ const HEADER_OVERHEAD_MAX: usize = 10;
 /// The unsent lines of each partition.
 type Queues<'l> = Vec<VecDeque<Line<'l>>>;
 
-/// Where and how a [`Sender`] writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SenderOptions<'a> {
     pub topic: &'a str,

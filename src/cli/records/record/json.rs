@@ -67,7 +67,6 @@ struct Payload {
     encoding: Option<IgnoredAny>,
 }
 
-/// How a JSON string represents bytes.
 #[derive(Clone, Copy)]
 enum Encoding {
     Text,

@@ -4,13 +4,11 @@ pub(super) mod json;
 
 use std::io::{self, Write};
 
+pub(super) use highwater_log::{OwnedHeader as Header, OwnedRecord as Record};
 use highwater_records::batch::HEADER_LEN;
 use highwater_records::reader::RecordReader;
 use highwater_records::scan::StoredBatch;
 
-pub(super) use highwater_log::{OwnedHeader as Header, OwnedRecord as Record};
-
-/// The limit on the decompressed size of a batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Writes the headers, comma-separated, with `separator` between each name and value.

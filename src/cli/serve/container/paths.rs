@@ -39,10 +39,8 @@ const CONFLUENT_CONFIG: &str = "/etc/kafka/kafka.properties";
 /// Where the Apache and Confluent images look for stores and password files.
 pub(super) const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
-/// The size limit for the mount table.
 const MOUNT_TABLE_BYTES_MAX: u64 = 16 << 20;
 
-/// The data directory to use.
 #[derive(Debug)]
 pub(super) struct DataDirChoice {
     pub(super) path: &'static str,

@@ -23,7 +23,6 @@ const CLIENT_VARIABLES: [(&str, &str); 3] = [
 /// The user of a password without a name. Unlike in Bitnami's image, there is no default password.
 const DEFAULT_NAME: &str = "user";
 
-/// The users of Bitnami's variables.
 pub(super) struct BitnamiUsers {
     clients: Vec<User>,
     /// No broker needs it, but scripts use it as the administrator.

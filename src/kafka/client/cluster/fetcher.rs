@@ -18,7 +18,6 @@ use super::routing::take_open;
 use crate::data::{FetchLimits, FetchPosition, FetchedPartition};
 use crate::{Client, ClientError, PartitionKey, Topics};
 
-/// The pause before a partition is fetched again after an error.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The Java consumer's `fetch.max.wait.ms`.
@@ -26,7 +25,6 @@ const WAIT: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: i32 = 8 * 1024 * 1024;
 const PARTITION_BYTES_MAX: i32 = 1024 * 1024;
 
-/// The result of fetching one partition.
 type Outcome = (PartitionKey, Result<FetchedPartition, ClientError>);
 
 /// Something that the fetcher has waited for.

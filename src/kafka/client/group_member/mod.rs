@@ -19,7 +19,6 @@ use super::assignment::{Assignor, PartitionCounts, Subscriptions, subscribed_top
 use super::groups::group_label;
 use super::{ClientError, Cluster, CommittedOffset, GroupType, PartitionKey, Route, Topics};
 
-/// The topics that a member consumes.
 #[derive(Clone, Debug)]
 pub enum Subscription {
     Topics(Vec<String>),
@@ -170,7 +169,6 @@ impl Member {
         cluster.on(route, async |client| membership.sync(client, &assignments).await).await
     }
 
-    /// Computes the assignment of every member.
     async fn assign(
         &mut self,
         joined: &JoinGroupResponse,

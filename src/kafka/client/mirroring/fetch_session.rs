@@ -23,7 +23,6 @@ const DIVERGING_EPOCH_TAG: u32 = 0;
 const NEW_SESSION: i32 = 0;
 const NO_SESSION: i32 = -1;
 
-/// Where a partition is fetched from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Zero if the source has no topic ids.

@@ -20,7 +20,6 @@ use super::data::LIST_OFFSETS_VERSION;
 use super::{Client, ClientError, OffsetAt};
 
 const EPOCH_END_VERSION: i16 = 4;
-/// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
 
 /// A partition, and the epoch in which the addressed broker is believed to lead it.

@@ -76,7 +76,6 @@ impl Coordinators {
         self.delivered.extend(ends);
     }
 
-    /// Reads a partition of `__transaction_state`.
     pub fn read_transactions(&mut self, log: &RestoredLog<'_>) -> io::Result<()> {
         read(log, |key, value| {
             let Ok(Some(record)) = transactions::decode(key, value) else { return };

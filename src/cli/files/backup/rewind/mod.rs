@@ -48,7 +48,6 @@ pub(super) struct RestorePoint {
     pub incomplete: bool,
 }
 
-/// What the rewind discarded.
 #[derive(Debug, Default)]
 pub(super) struct RewindSummary {
     pub discarded_records: u64,

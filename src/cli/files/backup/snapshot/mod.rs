@@ -143,7 +143,6 @@ pub(super) struct LogKinds {
     /// Logs that may be compacted. They are measured last and pinned first, which gives the cleaner
     /// the least time to change them.
     pub compacted: HashSet<String>,
-    /// The logs of dead-letter topics.
     pub dead_letters: HashSet<String>,
 }
 

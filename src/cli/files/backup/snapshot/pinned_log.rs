@@ -239,7 +239,6 @@ impl Opener<'_> {
     }
 }
 
-/// The files of a partition directory, by kind.
 #[derive(Debug, Default)]
 struct Listing {
     logs: BTreeSet<Offset>,
@@ -296,7 +295,6 @@ fn parse_base_offset(name: &str, suffix: &str) -> Option<Offset> {
     if is_offset { stem.parse().ok().map(Offset::new) } else { None }
 }
 
-/// Whether the error means that the directory does not exist.
 pub(super) fn is_missing_directory(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

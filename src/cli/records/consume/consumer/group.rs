@@ -33,7 +33,6 @@ struct GroupConsumer<'a> {
     member: Member,
     /// The positions at the last commit.
     committed: Offsets,
-    /// Whether the last attempt to join succeeded.
     has_joined: bool,
 }
 

@@ -40,7 +40,6 @@ pub(crate) struct ConsumerOptions {
     pub on_signal: OnSignal,
 }
 
-/// The partitions to read.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     /// These partitions from these offsets on, without end.

@@ -8,7 +8,6 @@ use highwater_cli_base::parse_digits;
 use highwater_env::{Clock, SystemClock};
 use highwater_types::Timestamp;
 
-/// Where to start reading in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartPosition {
     /// The log start offset.

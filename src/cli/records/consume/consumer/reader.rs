@@ -20,7 +20,6 @@ use super::{DecodedFetch, Delivery, decode};
 
 pub(super) type Offsets = BTreeMap<PartitionKey, Offset>;
 
-/// Why reading failed.
 #[derive(Debug)]
 pub(super) enum ReadError {
     Client(ClientError),

@@ -131,7 +131,6 @@ struct Printer<'a> {
     format: Format,
     /// The `message.timestamp.type` of each topic.
     timestamp_types: HashMap<String, String>,
-    /// The number of records printed.
     count: usize,
     /// Why a record could not be printed, which ends the tool.
     unprintable: Option<Exception>,

@@ -71,12 +71,10 @@ pub(super) struct ClockSetBack {
     pub after: Timestamp,
 }
 
-/// Where to truncate a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Truncation {
     /// The end of the last kept batch; `None` if no batch is kept.
     pub position: Option<LogPosition>,
-    /// The number of discarded records.
     pub discarded: u64,
     /// Discarded records with a timestamp before the restore point that no stronger evidence
     /// refutes.
