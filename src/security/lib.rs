@@ -10,6 +10,7 @@
 pub mod acl;
 pub mod audit;
 mod client;
+mod client_properties;
 mod der;
 pub mod http_client;
 mod java_regex;
@@ -25,7 +26,8 @@ pub mod tls;
 pub mod usable;
 mod x509;
 
-pub use self::client::{ClientProperties, ClientSecurity, read_secret};
+pub use self::client::ClientSecurity;
+pub use self::client_properties::{ClientProperties, read_secret};
 pub use self::principal::Principal;
 pub use self::secret::Secret;
 pub use self::settings::{InvalidSetting, ListenerSettings, Lookup};

@@ -9,7 +9,7 @@ use highwater_env::Random;
 use super::Mechanism;
 use super::jaas::{self, Entry};
 use super::scram::{ScramLogin, ServerSignature};
-use crate::client::{ClientProperties, read_secret};
+use crate::client_properties::{ClientProperties, read_secret};
 use crate::{InvalidSetting, Lookup, Secret};
 
 const MECHANISM: &str = "sasl.mechanism";

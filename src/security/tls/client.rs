@@ -15,7 +15,7 @@ use webpki::{EndEntityCert, Error, KeyUsage};
 
 use super::context::{ENGINE_FACTORY, Identities, Protocols};
 use super::trust::{Presented, Trust, readable, timestamp};
-use crate::client::ClientProperties;
+use crate::client_properties::ClientProperties;
 use crate::settings::NoSettings;
 use crate::stores::{Source, StoreSources, pss_key, system_authorities};
 use crate::x509::Certificate;
