@@ -36,6 +36,7 @@ pub(super) fn grows(shard: &GroupShard, hard: &GroupsHard, command: &GroupComman
         Command::Streams(command) => streams::grows(&hard.streams, command),
         Command::TransactionVerified { .. }
         | Command::RewindOffsets(_)
+        | Command::ExpireMember { .. }
         | Command::Mirror(_)
         | Command::EndTransaction(_)
         | Command::Heartbeat(_)

@@ -6,7 +6,8 @@ use super::consumer::member::LEAVE_EPOCH;
 use super::idle::with_group;
 use super::{
     Call, GroupCommand, GroupEffect, GroupRecord, GroupReply, GroupShard, GroupTimer, GroupTurn,
-    GroupsHard, admin, admission, classic, consumer, migration, offsets, ownership, records,
+    GroupsHard, admin, admission, classic, consumer, expire_member, migration, offsets, ownership,
+    records,
 };
 use crate::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 
@@ -204,6 +205,9 @@ impl GroupShard {
             Command::RewindOffsets(ends) => {
                 offsets::rewind(self, turn, &ends);
                 Reply::RewindOffsets
+            }
+            Command::ExpireMember { group, member } => {
+                Reply::ExpireMember(expire_member::expire(self, turn, &group, &member))
             }
             Command::Mirror(command) => Reply::Mirror(offsets::mirror::run(self, turn, &command)),
             Command::Streams(command) => {

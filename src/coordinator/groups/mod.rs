@@ -18,6 +18,7 @@ mod classic;
 mod commands;
 mod consumer;
 mod dispatch;
+mod expire_member;
 mod idle;
 mod listing;
 pub(super) mod migration;
@@ -230,6 +231,11 @@ commands! {
         DeleteOffsets(OffsetDeleteRequest) -> OffsetDeleteResponse,
         /// Lowers the committed offsets that are beyond these ends.
         RewindOffsets(Arc<RecoveredEnds>),
+        /// Returns the number of members that `member` names, and ends the session of a single one.
+        ExpireMember {
+            group: GroupId,
+            member: String,
+        } -> usize,
         Mirror(MirrorCommand) -> Result<(), ErrorCode>,
         /// DeleteGroups for one group of any kind.
         DeleteGroup(GroupId) -> DeletableGroupResult,
@@ -276,6 +282,7 @@ impl GroupCommand {
             Self::DeleteOffsets(request) => &request.group_id,
             Self::DeleteGroup(group)
             | Self::StartAtBeginning { group, .. }
+            | Self::ExpireMember { group, .. }
             | Self::DescribeClassic { group, .. }
             | Self::DescribeConsumer(group) => return Some(group.to_string().into()),
             Self::TransactionVerified { .. }

@@ -133,6 +133,7 @@ impl Session {
             | Command::List { .. }
             | Command::Overview
             | Command::RewindOffsets(_)
+            | Command::ExpireMember { .. }
             | Command::Mirror(_)
             | Command::Share(_)
             | Command::Streams(_) => self.authorize(Operation::ClusterAction, Resource::CLUSTER),

@@ -94,6 +94,12 @@ impl ShareGroupsHard {
         self.get(id).into_iter().flat_map(|group| group.partitions.initialized.iter())
     }
 
+    /// The members of a group, with their client ids.
+    pub(crate) fn clients(&self, id: &str) -> impl Iterator<Item = (&MemberId, &str)> {
+        let members = self.get(id).into_iter().flat_map(|group| &group.members);
+        members.map(|(id, member)| (id, member.client_id.as_str()))
+    }
+
     pub(super) fn get(&self, id: &str) -> Option<&ShareGroup> {
         self.groups.get(id).map(Box::as_ref)
     }
