@@ -50,8 +50,12 @@ impl Blueprint {
     /// Validates the settings on top of `defaults`. Environment variables are not read.
     pub fn load(&self, defaults: &[(&str, &str)]) -> Result<Loaded, BrokerError> {
         let defaults = defaults.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let flags = defaults.chain(self.settings.iter().cloned()).collect();
-        let sources = Sources { flags, host_name: env::host_name(), ..Sources::default() };
+        let sources = Sources {
+            presets: defaults.collect(),
+            flags: self.settings.clone(),
+            host_name: env::host_name(),
+            ..Sources::default()
+        };
         config::load(sources).map_err(|mut error| {
             // There is only one source, and it is not the command line.
             error.problems.iter_mut().for_each(|problem| problem.origin = None);

@@ -109,10 +109,11 @@ impl EmbeddedBrokerBuilder {
     /// # Errors
     ///
     /// Fails if a setting or topic is invalid, a port is in use, or the data cannot be opened.
-    pub fn start(self) -> Result<EmbeddedBroker, BrokerError> {
+    pub fn start(mut self) -> Result<EmbeddedBroker, BrokerError> {
         let data_dir = as_setting(&self.data_dir)?;
-        let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", data_dir)];
-        let settings = self.blueprint.resolve(&defaults)?;
+        let own = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", data_dir)];
+        self.blueprint.settings.splice(..0, own.map(|(key, value)| (key.into(), value.into())));
+        let settings = self.blueprint.resolve(&[])?;
         let options = HostOptions { topics: self.blueprint.topics, ..HostOptions::default() };
         let hosted = Hosted::start(StartArgs { env: Env::system(), settings }, options)?;
         Ok(EmbeddedBroker {

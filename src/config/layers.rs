@@ -24,6 +24,8 @@ pub enum Origin {
     },
     /// A default for a node on one machine, which replaces Kafka's default.
     OwnStart,
+    /// A default of a test broker.
+    Preset,
 }
 
 impl fmt::Display for Origin {
@@ -32,7 +34,7 @@ impl fmt::Display for Origin {
             Self::Flag => f.write_str("command line"),
             Self::Variable(name) => write!(f, "environment variable {name}"),
             Self::File { path, line } => write!(f, "{} line {line}", path.display()),
-            Self::OwnStart => f.write_str("default of Highwater"),
+            Self::OwnStart | Self::Preset => f.write_str("default of Highwater"),
         }
     }
 }
@@ -140,12 +142,15 @@ impl<'a> Layers<'a> {
     /// Returns the value of a broker setting in each layer, the effective one first. An override
     /// that does not parse, such as one written by a newer version, is ignored.
     pub fn all(self, setting: &Setting) -> Vec<(Value, Source)> {
-        let given = self.statics.get(setting.name).map(|given| given.value.clone());
+        let (given, default) = match self.statics.get(setting.name) {
+            Some(StaticValue { value, origin: Origin::Preset }) => (None, Some(value.clone())),
+            given => (given.map(|given| given.value.clone()), self.default_value(setting)),
+        };
         let candidates = [
             (setting.value_in(self.broker), Source::DynamicBroker),
             (setting.value_in(self.cluster), Source::DynamicDefault),
             (given, Source::StaticBroker),
-            (self.default_value(setting), Source::Default),
+            (default, Source::Default),
         ];
         candidates.into_iter().filter_map(|(value, source)| Some((value?, source))).collect()
     }

@@ -68,6 +68,7 @@ impl BrokerArguments {
         let file = self.config.as_deref().map(|path| read(files, path)).transpose()?;
         Ok(Sources {
             flags: self.flags(),
+            presets: Vec::new(),
             variables: env::variables(),
             file,
             host_name: env::host_name(),

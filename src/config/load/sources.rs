@@ -49,6 +49,8 @@ pub struct Sources {
     /// Keys and values from the command line. The last value of a key wins.
     pub flags: Vec<(String, String)>,
     pub variables: Vec<(String, String)>,
+    /// The defaults of a test broker, which clients see as Kafka's defaults.
+    pub presets: Vec<(String, String)>,
     /// The properties file. Without one, development defaults replace some of Kafka's defaults.
     pub file: Option<PropertiesFile>,
     /// The host advertised for a wildcard listener that has no advertised address; `localhost` if
@@ -134,6 +136,9 @@ impl Merge<'_> {
             for (key, text) in DEVELOPMENT_DEFAULTS.iter() {
                 self.assign(key, text, Origin::OwnStart, SetBy::Default);
             }
+        }
+        for (key, text) in &sources.presets {
+            self.assign(key, text, Origin::Preset, SetBy::Default);
         }
         for VariableDefault { variable, key, text } in defaults_of_variables(&sources.variables) {
             self.assign(&key, &text, Origin::Variable(variable.to_owned()), SetBy::Default);

@@ -333,7 +333,7 @@ fn precedence_is_flags_then_environment_then_file() {
             pair("HOME", "/"),
         ],
         flags: vec![pair("num.partitions", "4"), pair("num.partitions", "5")],
-        host_name: String::new(),
+        ..Sources::default()
     })
     .unwrap();
     assert_eq!(loaded.settings.num_partitions, 5);

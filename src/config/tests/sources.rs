@@ -19,7 +19,7 @@ pub(super) fn from(file: Option<&[u8]>, variables: &[(&str, &str)]) -> Result<Lo
         file: file.map(|bytes| PropertiesFile { path: "f".into(), bytes: bytes.to_vec() }),
         variables: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
         host_name: "the-host".to_owned(),
-        flags: Vec::new(),
+        ..Sources::default()
     })
 }
 

@@ -107,8 +107,7 @@ fn settings(directories: &[&Path], more: &[(&str, &str)]) -> BrokerSettings {
         ("listeners".to_owned(), "PLAINTEXT://127.0.0.1:0".to_owned()),
     ];
     flags.extend(more.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    let sources =
-        Sources { flags, variables: Vec::new(), file: None, host_name: "here".to_owned() };
+    let sources = Sources { flags, host_name: "here".to_owned(), ..Sources::default() };
     load(sources).unwrap().settings
 }
 

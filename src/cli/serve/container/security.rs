@@ -97,7 +97,7 @@ impl Expectations {
 
 fn has_chosen_listeners(settings: &BrokerSettings) -> bool {
     match settings.statics.get("listeners").map(|given| &given.origin) {
-        None | Some(Origin::OwnStart) => false,
+        None | Some(Origin::OwnStart | Origin::Preset) => false,
         Some(Origin::Variable(name)) => !name.starts_with("HIGHWATER_DEFAULT_"),
         Some(Origin::Flag | Origin::File { .. }) => true,
     }
