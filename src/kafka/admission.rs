@@ -16,8 +16,8 @@ use highwater_broker::{ResponsePermit, off_thread};
 use highwater_env::{ByteBudget, BytePermit};
 use highwater_types::wire::Malformed;
 
-use super::api_table::{Api, Body, Route};
-use super::guard::{self, Field, Footprint, Weights};
+use super::api_table::{Api, Route};
+use super::guard::{self, Footprint, Weights};
 use super::handler::{Disconnect, Outcome, Response};
 use super::request::RequestContext;
 use super::responses::blocking;
@@ -47,10 +47,10 @@ const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request that has been passed to its handler, or is waiting for memory before it is.
 #[derive(Debug)]
-pub(super) struct Admitted {
-    pub(super) outcome: Outcome,
+pub struct Admitted {
+    pub outcome: Outcome,
     /// Memory that the request holds outside the budget until its response is sent.
-    pub(super) uncounted_bytes: usize,
+    pub uncounted_bytes: usize,
 }
 
 /// Validates the body of `request`, reserves memory for it in `pool` and calls its handler.
@@ -132,7 +132,7 @@ fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Out
     if !footprint.is_utf8 {
         let version = request.version;
         let flexible = api.is_flexible(request.version);
-        match guard::with_valid_text(layout(api), version, flexible, &request.body) {
+        match guard::with_valid_text(api.request_layout(), version, flexible, &request.body) {
             Ok(body) => request.body = body,
             Err(error) => return Outcome::Close(malformed(api, version, error)),
         }
@@ -176,14 +176,7 @@ fn attach_permit(permit: BytePermit, response: Response) -> Response {
 fn measure(api: &Api, request: &RequestContext, bytes_max: usize) -> Result<Footprint, Malformed> {
     let version = request.version;
     let flexible = api.is_flexible(request.version);
-    guard::measure(layout(api), version, flexible, &request.body, weights(api), bytes_max)
-}
-
-pub(super) fn layout(api: &Api) -> &'static [Field] {
-    match api.body {
-        Body::Guarded(fields) => fields,
-        Body::OwnReader => guard::PRODUCE,
-    }
+    guard::measure(api.request_layout(), version, flexible, &request.body, weights(api), bytes_max)
 }
 
 /// Memory per part of a request. `tests/wire/request_memory.rs` checks every API against these

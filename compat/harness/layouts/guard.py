@@ -1,16 +1,8 @@
-"""The layouts of requests and some responses, in the notation of src/kafka/guard/schema.rs."""
+"""The layouts of requests and responses, in the notation of src/kafka/guard/schema.rs."""
 
 from harness.differential.schema import Field
 from harness.layouts.definitions import definitions, supported_apis
-from harness.layouts.rust import (
-    block,
-    constant_name,
-    has_last,
-    layout_kind,
-    named,
-    snake_case,
-    wrap,
-)
+from harness.layouts.rust import block, constant_name, has_last, layout_kind, snake_case, wrap
 
 GUARDED_RESPONSES = [
     "ListOffsets",
@@ -31,6 +23,9 @@ GUARDED_RESPONSES = [
 ]
 """The responses of a mirror's source that the generated decoder reads."""
 
+ENTITY_NAMES = {"topicName": "topic", "groupId": "group_id", "transactionalId": "transactional_id"}
+"""The one name of the fields that Kafka's definitions mark with each `entityType`."""
+
 
 def table() -> list[str]:
     lines = [
@@ -43,6 +38,7 @@ def table() -> list[str]:
     ]
     for api in supported_apis():
         name = constant_name(api.name)
+        refuse_tagged_arrays(api.request.root)
         fields = struct(api.request.root, api.oldest_accepted)
         lines += ["", f"/// The body of a request to {api.name}."]
         lines += block(f"pub static {name}: &[Field] = &[", fields, "];")
@@ -51,21 +47,24 @@ def table() -> list[str]:
 
 def response_table() -> list[str]:
     lines = [
-        "//! The layouts of the responses that a mirror gets from its source.",
+        "//! The layout of each response body.",
         "",
-        "use crate::guard::schema::Kind::{Blob, Fixed, List, Structs, Text};",
-        "use crate::guard::schema::{Field, always, between, since, until};",
+        "use crate::guard::schema::Kind::{Blob, Fixed, List, Optional, Structs, Tags, Text};",
+        "use crate::guard::schema::{Response, always, between, since, until};",
         "",
-        "/// Each layout with its API key.",
     ]
     rows = []
-    for name in GUARDED_RESPONSES:
-        definition = definitions("clients")[f"{name}Response"]
-        if has_tags(definition.message.root):
+    for api in supported_apis():
+        definition = definitions("clients")[f"{api.name}Response"]
+        root = definition.message.root
+        is_guarded = api.name in GUARDED_RESPONSES
+        if is_guarded and has_tags(root):
             # The decoder ignores the size of a tag that it knows, and the guard relies on it.
-            raise SystemExit(f"the guard cannot check the tagged fields of {name}Response")
-        rows += block(f"({definition.key}, &[\t{name}", struct(definition.message.root, 0), "]),")
-    return lines + block("pub(crate) static RESPONSES: &[(i16, &[Field])] = &[", rows, "];")
+            raise SystemExit(f"the guard cannot check the tagged fields of {api.name}Response")
+        head = f"key: {definition.key}, is_guarded: {str(is_guarded).lower()}"
+        fields = struct(root, api.oldest_accepted)
+        rows += block(f"Response {{ {head}, fields: &[\t{api.name}", fields, "] },")
+    return lines + block("pub(crate) static RESPONSES: &[Response] = &[", rows, "];")
 
 
 def has_tags(parent: Field) -> bool:
@@ -76,27 +75,31 @@ def struct(parent: Field, oldest: int) -> list[str]:
     """The untagged fields of `parent`, which the guard sees only from version `oldest` on."""
     lines = []
     for field in parent.fields:
-        if field.tag >= 0:
-            if contains_array(field):
-                raise SystemExit(f"the guard cannot check the array in tagged field {field.name}")
-        elif field.versions.last >= oldest:
+        if field.tag < 0 and field.versions.last >= oldest:
             lines += entries(field, oldest)
     return lines
 
 
 def entries(field: Field, oldest: int) -> list[str]:
     first = max(field.versions.first, oldest)
+    name = ENTITY_NAMES.get(field.entity) or snake_case(field.name)
     if field.fields and not field.is_array and first not in field.nullable:
         # `Kind` has no variant for a struct that cannot be null. It is listed as its fields and its
         # tags, which is right as long as the struct is in every version and all are flexible.
-        tags = f"always(Tags),\tof {snake_case(field.name)}"
-        return [*struct(field, oldest), tags]
+        return [*struct(field, oldest), f'always("{name}", Tags),']
     if has_last(field.versions):
         last = field.versions.last
         prefix = f"between({first}, {last}, " if first > oldest else f"until({last}, "
     else:
         prefix = f"since({first}, " if first > oldest else "always("
-    return named(wrap(prefix, layout_kind(field, struct(field, first)), "),"), field)
+    return wrap(f'{prefix}"{name}", ', layout_kind(field, struct(field, first)), "),")
+
+
+def refuse_tagged_arrays(parent: Field) -> None:
+    for field in parent.fields:
+        if field.tag >= 0 and contains_array(field):
+            raise SystemExit(f"the guard cannot check the array in tagged field {field.name}")
+        refuse_tagged_arrays(field)
 
 
 def contains_array(field: Field) -> bool:

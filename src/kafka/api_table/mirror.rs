@@ -7,7 +7,7 @@ use highwater_broker::session::ApiRights;
 
 use super::{Access, Api, Body, Confirms, SentTo, Throttle, rights};
 use crate::codec::declared;
-use crate::guard::{Field, Kind};
+use crate::guard::{Kind, always};
 use crate::request::{HandlerResult, RequestContext};
 use crate::{ErrorCode, Outcome};
 
@@ -22,10 +22,10 @@ pub(super) static API: Api = Api {
     access: Access::Authenticated,
     throttle: Throttle::Request,
     body: Body::Guarded(&[
-        field(Kind::Fixed(1)),
-        field(Kind::List(&Kind::Text)),
-        field(Kind::Fixed(4)),
-        field(Kind::Fixed(1)),
+        always("command", Kind::Fixed(1)),
+        always("patterns", Kind::List(&Kind::Text)),
+        always("wait_ms", Kind::Fixed(4)),
+        always("force", Kind::Fixed(1)),
     ]),
     sent_to: SentTo::AnyAddress,
     confirms: Confirms::Leadership,
@@ -48,8 +48,4 @@ fn handle(request: RequestContext) -> HandlerResult {
             ))
         }
     })
-}
-
-const fn field(kind: Kind) -> Field {
-    Field { from: 0, to: 0, kind }
 }

@@ -15,7 +15,7 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 
 pub use self::rows::APIS;
 use super::apis;
-use super::guard::Field;
+use super::guard::{self, Field};
 use super::handler::Outcome;
 use super::request::Handler;
 
@@ -80,6 +80,7 @@ pub enum Body {
 pub const API_VERSIONS: i16 = 18;
 /// The key of AddOffsetsToTxn, after which a connection may stay idle only briefly.
 pub const ADD_OFFSETS_TO_TXN: i16 = 25;
+pub const ADD_PARTITIONS_TO_TXN: i16 = 24;
 
 const FETCH: i16 = 1;
 const SHARE_FETCH: i16 = 78;
@@ -170,6 +171,13 @@ impl Api {
     /// coordinator.
     pub const fn is_long_poll(&self) -> bool {
         matches!(self.key, FETCH | SHARE_FETCH)
+    }
+
+    pub fn request_layout(&self) -> &'static [Field] {
+        match self.body {
+            Body::Guarded(fields) => fields,
+            Body::OwnReader => guard::PRODUCE,
+        }
     }
 
     /// Whether `version` has compact lengths and tagged fields.

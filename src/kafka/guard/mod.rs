@@ -10,14 +10,15 @@
 //!
 //! `compat/run layouts` generates the layouts from Kafka's message definitions.
 
-#[rustfmt::skip] // One field per line, with its name.
+#[rustfmt::skip] // One field per line.
 mod generated;
 mod schema;
 mod walk;
 
 pub use generated::*;
+pub(crate) use schema::always;
 pub use schema::{Field, Kind};
-pub use walk::{ELEMENTS_MAX, check, check_response};
+pub use walk::{ELEMENTS_MAX, check, check_response, response_layout};
 pub(super) use walk::{Footprint, Weights, measure, with_valid_text};
 
 #[cfg(test)]

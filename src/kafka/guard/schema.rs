@@ -1,4 +1,4 @@
-//! The notation for request layouts: Kafka's message definitions, reduced to what determines
+//! The notation for layouts: Kafka's message definitions, reduced to names and to what determines
 //! lengths.
 
 /// The layout of one value.
@@ -26,6 +26,9 @@ pub enum Kind {
 /// skipped by size, and none in a supported request contains an array.
 #[derive(Debug)]
 pub struct Field {
+    /// Kafka's name in snake case. Every name of a topic is `topic`, and every id of a group or a
+    /// transaction is `group_id` or `transactional_id`.
+    pub name: &'static str,
     /// The first version, inclusive.
     pub from: i16,
     /// The last version, inclusive.
@@ -39,21 +42,27 @@ impl Field {
     }
 }
 
-pub(super) const fn always(kind: Kind) -> Field {
-    between(0, i16::MAX, kind)
+/// The layout of the responses of an API.
+#[derive(Debug)]
+pub(crate) struct Response {
+    pub(super) key: i16,
+    /// A mirror gets it from its source, so the client checks it before decoding it.
+    pub(super) is_guarded: bool,
+    pub(super) fields: &'static [Field],
 }
 
-/// A field since version `from`.
-pub(super) const fn since(from: i16, kind: Kind) -> Field {
-    between(from, i16::MAX, kind)
+pub(crate) const fn always(name: &'static str, kind: Kind) -> Field {
+    between(0, i16::MAX, name, kind)
 }
 
-/// A field up to version `to`.
-pub(super) const fn until(to: i16, kind: Kind) -> Field {
-    between(0, to, kind)
+pub(super) const fn since(from: i16, name: &'static str, kind: Kind) -> Field {
+    between(from, i16::MAX, name, kind)
 }
 
-/// A field of versions `from` to `to`.
-pub(super) const fn between(from: i16, to: i16, kind: Kind) -> Field {
-    Field { from, to, kind }
+pub(super) const fn until(to: i16, name: &'static str, kind: Kind) -> Field {
+    between(0, to, name, kind)
+}
+
+pub(super) const fn between(from: i16, to: i16, name: &'static str, kind: Kind) -> Field {
+    Field { name, from, to, kind }
 }

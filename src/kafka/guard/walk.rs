@@ -38,7 +38,7 @@ pub(crate) fn measure(
 }
 
 /// Validates the body of a response, and returns an estimate of the memory that it needs once it is
-/// decoded and converted. Fails above `bytes_max`. Returns `None` for an API without a layout.
+/// decoded and converted. Fails above `bytes_max`. Returns `None` for an API that no mirror uses.
 pub fn check_response(
     key: i16,
     version: i16,
@@ -47,11 +47,14 @@ pub fn check_response(
     bytes_max: usize,
 ) -> Option<Result<usize, Malformed>> {
     const WEIGHTS: Weights = Weights { element: 256, number: 8, text_byte: 1 };
-    let (_, fields) = RESPONSES.iter().find(|(known, _)| *known == key)?;
-    Some(
-        measure(fields, version, flexible, body, WEIGHTS, bytes_max)
-            .map(|footprint| footprint.bytes),
-    )
+    let layout = RESPONSES.iter().find(|layout| layout.key == key && layout.is_guarded)?;
+    let measured = measure(layout.fields, version, flexible, body, WEIGHTS, bytes_max);
+    Some(measured.map(|footprint| footprint.bytes))
+}
+
+/// Returns `None` for an API that Kafka does not have.
+pub fn response_layout(key: i16) -> Option<&'static [Field]> {
+    RESPONSES.iter().find(|layout| layout.key == key).map(|layout| layout.fields)
 }
 
 /// Returns a copy of `body` with invalid UTF-8 in strings replaced by U+FFFD.

@@ -11,738 +11,738 @@ use super::schema::{Field, always, between, since, until};
 
 /// The body of a request to Produce.
 pub static PRODUCE: &[Field] = &[
-    always(Text),                       // transactional_id
-    always(Fixed(2)),                   // acks
-    always(Fixed(4)),                   // timeout_ms
-    always(Structs(&[                   // topic_data
-        until(12, Text),                // name
-        since(13, Fixed(16)),           // topic_id
-        always(Structs(&[               // partition_data
-            always(Fixed(4)),           // index
-            always(Blob),               // records
+    always("transactional_id", Text),
+    always("acks", Fixed(2)),
+    always("timeout_ms", Fixed(4)),
+    always("topic_data", Structs(&[
+        until(12, "topic", Text),
+        since(13, "topic_id", Fixed(16)),
+        always("partition_data", Structs(&[
+            always("index", Fixed(4)),
+            always("records", Blob),
         ])),
     ])),
 ];
 
 /// The body of a request to Fetch.
 pub static FETCH: &[Field] = &[
-    until(14, Fixed(4)),                // replica_id
-    always(Fixed(4)),                   // max_wait_ms
-    always(Fixed(4)),                   // min_bytes
-    always(Fixed(4)),                   // max_bytes
-    always(Fixed(1)),                   // isolation_level
-    since(7, Fixed(4)),                 // session_id
-    since(7, Fixed(4)),                 // session_epoch
-    always(Structs(&[                   // topics
-        until(12, Text),                // topic
-        since(13, Fixed(16)),           // topic_id
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition
-            since(9, Fixed(4)),         // current_leader_epoch
-            always(Fixed(8)),           // fetch_offset
-            since(12, Fixed(4)),        // last_fetched_epoch
-            since(5, Fixed(8)),         // log_start_offset
-            always(Fixed(4)),           // partition_max_bytes
+    until(14, "replica_id", Fixed(4)),
+    always("max_wait_ms", Fixed(4)),
+    always("min_bytes", Fixed(4)),
+    always("max_bytes", Fixed(4)),
+    always("isolation_level", Fixed(1)),
+    since(7, "session_id", Fixed(4)),
+    since(7, "session_epoch", Fixed(4)),
+    always("topics", Structs(&[
+        until(12, "topic", Text),
+        since(13, "topic_id", Fixed(16)),
+        always("partitions", Structs(&[
+            always("partition", Fixed(4)),
+            since(9, "current_leader_epoch", Fixed(4)),
+            always("fetch_offset", Fixed(8)),
+            since(12, "last_fetched_epoch", Fixed(4)),
+            since(5, "log_start_offset", Fixed(8)),
+            always("partition_max_bytes", Fixed(4)),
         ])),
     ])),
-    since(7, Structs(&[                 // forgotten_topics_data
-        until(12, Text),                // topic
-        since(13, Fixed(16)),           // topic_id
-        always(List(&Fixed(4))),        // partitions
+    since(7, "forgotten_topics_data", Structs(&[
+        until(12, "topic", Text),
+        since(13, "topic_id", Fixed(16)),
+        always("partitions", List(&Fixed(4))),
     ])),
-    since(11, Text),                    // rack_id
+    since(11, "rack_id", Text),
 ];
 
 /// The body of a request to ListOffsets.
 pub static LIST_OFFSETS: &[Field] = &[
-    always(Fixed(4)),                   // replica_id
-    since(2, Fixed(1)),                 // isolation_level
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            since(4, Fixed(4)),         // current_leader_epoch
-            always(Fixed(8)),           // timestamp
-            until(0, Fixed(4)),         // max_num_offsets
+    always("replica_id", Fixed(4)),
+    since(2, "isolation_level", Fixed(1)),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            since(4, "current_leader_epoch", Fixed(4)),
+            always("timestamp", Fixed(8)),
+            until(0, "max_num_offsets", Fixed(4)),
         ])),
     ])),
-    since(10, Fixed(4)),                // timeout_ms
+    since(10, "timeout_ms", Fixed(4)),
 ];
 
 /// The body of a request to Metadata.
 pub static METADATA: &[Field] = &[
-    always(Structs(&[                   // topics
-        since(10, Fixed(16)),           // topic_id
-        always(Text),                   // name
+    always("topics", Structs(&[
+        since(10, "topic_id", Fixed(16)),
+        always("topic", Text),
     ])),
-    since(4, Fixed(1)),                 // allow_auto_topic_creation
-    between(8, 10, Fixed(1)),           // include_cluster_authorized_operations
-    since(8, Fixed(1)),                 // include_topic_authorized_operations
+    since(4, "allow_auto_topic_creation", Fixed(1)),
+    between(8, 10, "include_cluster_authorized_operations", Fixed(1)),
+    since(8, "include_topic_authorized_operations", Fixed(1)),
 ];
 
 /// The body of a request to OffsetCommit.
 pub static OFFSET_COMMIT: &[Field] = &[
-    always(Text),                       // group_id
-    since(1, Fixed(4)),                 // generation_id_or_member_epoch
-    since(1, Text),                     // member_id
-    since(7, Text),                     // group_instance_id
-    between(2, 4, Fixed(8)),            // retention_time_ms
-    always(Structs(&[                   // topics
-        until(9, Text),                 // name
-        since(10, Fixed(16)),           // topic_id
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Fixed(8)),           // committed_offset
-            between(1, 1, Fixed(8)),    // commit_timestamp
-            since(6, Fixed(4)),         // committed_leader_epoch
-            always(Text),               // committed_metadata
+    always("group_id", Text),
+    since(1, "generation_id_or_member_epoch", Fixed(4)),
+    since(1, "member_id", Text),
+    since(7, "group_instance_id", Text),
+    between(2, 4, "retention_time_ms", Fixed(8)),
+    always("topics", Structs(&[
+        until(9, "topic", Text),
+        since(10, "topic_id", Fixed(16)),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("committed_offset", Fixed(8)),
+            between(1, 1, "commit_timestamp", Fixed(8)),
+            since(6, "committed_leader_epoch", Fixed(4)),
+            always("committed_metadata", Text),
         ])),
     ])),
 ];
 
 /// The body of a request to OffsetFetch.
 pub static OFFSET_FETCH: &[Field] = &[
-    until(7, Text),                     // group_id
-    until(7, Structs(&[                 // topics
-        until(7, Text),                 // name
-        until(7, List(&Fixed(4))),      // partition_indexes
+    until(7, "group_id", Text),
+    until(7, "topics", Structs(&[
+        until(7, "topic", Text),
+        until(7, "partition_indexes", List(&Fixed(4))),
     ])),
-    since(8, Structs(&[                 // groups
-        always(Text),                   // group_id
-        since(9, Text),                 // member_id
-        since(9, Fixed(4)),             // member_epoch
-        always(Structs(&[               // topics
-            until(9, Text),             // name
-            since(10, Fixed(16)),       // topic_id
-            always(List(&Fixed(4))),    // partition_indexes
+    since(8, "groups", Structs(&[
+        always("group_id", Text),
+        since(9, "member_id", Text),
+        since(9, "member_epoch", Fixed(4)),
+        always("topics", Structs(&[
+            until(9, "topic", Text),
+            since(10, "topic_id", Fixed(16)),
+            always("partition_indexes", List(&Fixed(4))),
         ])),
     ])),
-    since(7, Fixed(1)),                 // require_stable
+    since(7, "require_stable", Fixed(1)),
 ];
 
 /// The body of a request to FindCoordinator.
 pub static FIND_COORDINATOR: &[Field] = &[
-    until(3, Text),                     // key
-    since(1, Fixed(1)),                 // key_type
-    since(4, List(&Text)),              // coordinator_keys
+    until(3, "key", Text),
+    since(1, "key_type", Fixed(1)),
+    since(4, "coordinator_keys", List(&Text)),
 ];
 
 /// The body of a request to JoinGroup.
 pub static JOIN_GROUP: &[Field] = &[
-    always(Text),                       // group_id
-    always(Fixed(4)),                   // session_timeout_ms
-    since(1, Fixed(4)),                 // rebalance_timeout_ms
-    always(Text),                       // member_id
-    since(5, Text),                     // group_instance_id
-    always(Text),                       // protocol_type
-    always(Structs(&[                   // protocols
-        always(Text),                   // name
-        always(Blob),                   // metadata
+    always("group_id", Text),
+    always("session_timeout_ms", Fixed(4)),
+    since(1, "rebalance_timeout_ms", Fixed(4)),
+    always("member_id", Text),
+    since(5, "group_instance_id", Text),
+    always("protocol_type", Text),
+    always("protocols", Structs(&[
+        always("name", Text),
+        always("metadata", Blob),
     ])),
-    since(8, Text),                     // reason
+    since(8, "reason", Text),
 ];
 
 /// The body of a request to Heartbeat.
 pub static HEARTBEAT: &[Field] = &[
-    always(Text),                       // group_id
-    always(Fixed(4)),                   // generation_id
-    always(Text),                       // member_id
-    since(3, Text),                     // group_instance_id
+    always("group_id", Text),
+    always("generation_id", Fixed(4)),
+    always("member_id", Text),
+    since(3, "group_instance_id", Text),
 ];
 
 /// The body of a request to LeaveGroup.
 pub static LEAVE_GROUP: &[Field] = &[
-    always(Text),                       // group_id
-    until(2, Text),                     // member_id
-    since(3, Structs(&[                 // members
-        always(Text),                   // member_id
-        always(Text),                   // group_instance_id
-        since(5, Text),                 // reason
+    always("group_id", Text),
+    until(2, "member_id", Text),
+    since(3, "members", Structs(&[
+        always("member_id", Text),
+        always("group_instance_id", Text),
+        since(5, "reason", Text),
     ])),
 ];
 
 /// The body of a request to SyncGroup.
 pub static SYNC_GROUP: &[Field] = &[
-    always(Text),                       // group_id
-    always(Fixed(4)),                   // generation_id
-    always(Text),                       // member_id
-    since(3, Text),                     // group_instance_id
-    since(5, Text),                     // protocol_type
-    since(5, Text),                     // protocol_name
-    always(Structs(&[                   // assignments
-        always(Text),                   // member_id
-        always(Blob),                   // assignment
+    always("group_id", Text),
+    always("generation_id", Fixed(4)),
+    always("member_id", Text),
+    since(3, "group_instance_id", Text),
+    since(5, "protocol_type", Text),
+    since(5, "protocol_name", Text),
+    always("assignments", Structs(&[
+        always("member_id", Text),
+        always("assignment", Blob),
     ])),
 ];
 
 /// The body of a request to DescribeGroups.
 pub static DESCRIBE_GROUPS: &[Field] = &[
-    always(List(&Text)),                // groups
-    since(3, Fixed(1)),                 // include_authorized_operations
+    always("group_id", List(&Text)),
+    since(3, "include_authorized_operations", Fixed(1)),
 ];
 
 /// The body of a request to ListGroups.
 pub static LIST_GROUPS: &[Field] = &[
-    since(4, List(&Text)),              // states_filter
-    since(5, List(&Text)),              // types_filter
+    since(4, "states_filter", List(&Text)),
+    since(5, "types_filter", List(&Text)),
 ];
 
 /// The body of a request to SaslHandshake.
 pub static SASL_HANDSHAKE: &[Field] = &[
-    always(Text),                       // mechanism
+    always("mechanism", Text),
 ];
 
 /// The body of a request to ApiVersions.
 pub static API_VERSIONS: &[Field] = &[
-    since(3, Text),                     // client_software_name
-    since(3, Text),                     // client_software_version
-    since(5, Text),                     // cluster_id
-    since(5, Fixed(4)),                 // node_id
+    since(3, "client_software_name", Text),
+    since(3, "client_software_version", Text),
+    since(5, "cluster_id", Text),
+    since(5, "node_id", Fixed(4)),
 ];
 
 /// The body of a request to CreateTopics.
 pub static CREATE_TOPICS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Fixed(4)),               // num_partitions
-        always(Fixed(2)),               // replication_factor
-        always(Structs(&[               // assignments
-            always(Fixed(4)),           // partition_index
-            always(List(&Fixed(4))),    // broker_ids
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("num_partitions", Fixed(4)),
+        always("replication_factor", Fixed(2)),
+        always("assignments", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("broker_ids", List(&Fixed(4))),
         ])),
-        always(Structs(&[               // configs
-            always(Text),               // name
-            always(Text),               // value
+        always("configs", Structs(&[
+            always("name", Text),
+            always("value", Text),
         ])),
     ])),
-    always(Fixed(4)),                   // timeout_ms
-    since(1, Fixed(1)),                 // validate_only
+    always("timeout_ms", Fixed(4)),
+    since(1, "validate_only", Fixed(1)),
 ];
 
 /// The body of a request to DeleteTopics.
 pub static DELETE_TOPICS: &[Field] = &[
-    since(6, Structs(&[                 // topics
-        always(Text),                   // name
-        always(Fixed(16)),              // topic_id
+    since(6, "topics", Structs(&[
+        always("topic", Text),
+        always("topic_id", Fixed(16)),
     ])),
-    until(5, List(&Text)),              // topic_names
-    always(Fixed(4)),                   // timeout_ms
+    until(5, "topic", List(&Text)),
+    always("timeout_ms", Fixed(4)),
 ];
 
 /// The body of a request to DeleteRecords.
 pub static DELETE_RECORDS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Fixed(8)),           // offset
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("offset", Fixed(8)),
         ])),
     ])),
-    always(Fixed(4)),                   // timeout_ms
+    always("timeout_ms", Fixed(4)),
 ];
 
 /// The body of a request to InitProducerId.
 pub static INIT_PRODUCER_ID: &[Field] = &[
-    always(Text),                       // transactional_id
-    always(Fixed(4)),                   // transaction_timeout_ms
-    since(3, Fixed(8)),                 // producer_id
-    since(3, Fixed(2)),                 // producer_epoch
-    since(6, Fixed(1)),                 // enable2_pc
-    since(6, Fixed(1)),                 // keep_prepared_txn
+    always("transactional_id", Text),
+    always("transaction_timeout_ms", Fixed(4)),
+    since(3, "producer_id", Fixed(8)),
+    since(3, "producer_epoch", Fixed(2)),
+    since(6, "enable2_pc", Fixed(1)),
+    since(6, "keep_prepared_txn", Fixed(1)),
 ];
 
 /// The body of a request to OffsetForLeaderEpoch.
 pub static OFFSET_FOR_LEADER_EPOCH: &[Field] = &[
-    since(3, Fixed(4)),                 // replica_id
-    always(Structs(&[                   // topics
-        always(Text),                   // topic
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition
-            since(2, Fixed(4)),         // current_leader_epoch
-            always(Fixed(4)),           // leader_epoch
+    since(3, "replica_id", Fixed(4)),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition", Fixed(4)),
+            since(2, "current_leader_epoch", Fixed(4)),
+            always("leader_epoch", Fixed(4)),
         ])),
     ])),
 ];
 
 /// The body of a request to AddPartitionsToTxn.
 pub static ADD_PARTITIONS_TO_TXN: &[Field] = &[
-    since(4, Structs(&[                 // transactions
-        always(Text),                   // transactional_id
-        always(Fixed(8)),               // producer_id
-        always(Fixed(2)),               // producer_epoch
-        always(Fixed(1)),               // verify_only
-        always(Structs(&[               // topics
-            always(Text),               // name
-            always(List(&Fixed(4))),    // partitions
+    since(4, "transactions", Structs(&[
+        always("transactional_id", Text),
+        always("producer_id", Fixed(8)),
+        always("producer_epoch", Fixed(2)),
+        always("verify_only", Fixed(1)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", List(&Fixed(4))),
         ])),
     ])),
-    until(3, Text),                     // v3_and_below_transactional_id
-    until(3, Fixed(8)),                 // v3_and_below_producer_id
-    until(3, Fixed(2)),                 // v3_and_below_producer_epoch
-    until(3, Structs(&[                 // v3_and_below_topics
-        always(Text),                   // name
-        always(List(&Fixed(4))),        // partitions
+    until(3, "transactional_id", Text),
+    until(3, "v3_and_below_producer_id", Fixed(8)),
+    until(3, "v3_and_below_producer_epoch", Fixed(2)),
+    until(3, "v3_and_below_topics", Structs(&[
+        always("topic", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to AddOffsetsToTxn.
 pub static ADD_OFFSETS_TO_TXN: &[Field] = &[
-    always(Text),                       // transactional_id
-    always(Fixed(8)),                   // producer_id
-    always(Fixed(2)),                   // producer_epoch
-    always(Text),                       // group_id
+    always("transactional_id", Text),
+    always("producer_id", Fixed(8)),
+    always("producer_epoch", Fixed(2)),
+    always("group_id", Text),
 ];
 
 /// The body of a request to EndTxn.
 pub static END_TXN: &[Field] = &[
-    always(Text),                       // transactional_id
-    always(Fixed(8)),                   // producer_id
-    always(Fixed(2)),                   // producer_epoch
-    always(Fixed(1)),                   // committed
+    always("transactional_id", Text),
+    always("producer_id", Fixed(8)),
+    always("producer_epoch", Fixed(2)),
+    always("committed", Fixed(1)),
 ];
 
 /// The body of a request to WriteTxnMarkers.
 pub static WRITE_TXN_MARKERS: &[Field] = &[
-    always(Structs(&[                   // markers
-        always(Fixed(8)),               // producer_id
-        always(Fixed(2)),               // producer_epoch
-        always(Fixed(1)),               // transaction_result
-        always(Structs(&[               // topics
-            always(Text),               // name
-            always(List(&Fixed(4))),    // partition_indexes
+    always("markers", Structs(&[
+        always("producer_id", Fixed(8)),
+        always("producer_epoch", Fixed(2)),
+        always("transaction_result", Fixed(1)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partition_indexes", List(&Fixed(4))),
         ])),
-        always(Fixed(4)),               // coordinator_epoch
-        since(2, Fixed(1)),             // transaction_version
+        always("coordinator_epoch", Fixed(4)),
+        since(2, "transaction_version", Fixed(1)),
     ])),
 ];
 
 /// The body of a request to TxnOffsetCommit.
 pub static TXN_OFFSET_COMMIT: &[Field] = &[
-    always(Text),                       // transactional_id
-    always(Text),                       // group_id
-    always(Fixed(8)),                   // producer_id
-    always(Fixed(2)),                   // producer_epoch
-    since(3, Fixed(4)),                 // generation_id_or_member_epoch
-    since(3, Text),                     // member_id
-    since(3, Text),                     // group_instance_id
-    always(Structs(&[                   // topics
-        until(5, Text),                 // name
-        since(6, Fixed(16)),            // topic_id
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Fixed(8)),           // committed_offset
-            since(2, Fixed(4)),         // committed_leader_epoch
-            always(Text),               // committed_metadata
+    always("transactional_id", Text),
+    always("group_id", Text),
+    always("producer_id", Fixed(8)),
+    always("producer_epoch", Fixed(2)),
+    since(3, "generation_id_or_member_epoch", Fixed(4)),
+    since(3, "member_id", Text),
+    since(3, "group_instance_id", Text),
+    always("topics", Structs(&[
+        until(5, "topic", Text),
+        since(6, "topic_id", Fixed(16)),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("committed_offset", Fixed(8)),
+            since(2, "committed_leader_epoch", Fixed(4)),
+            always("committed_metadata", Text),
         ])),
     ])),
 ];
 
 /// The body of a request to DescribeAcls.
 pub static DESCRIBE_ACLS: &[Field] = &[
-    always(Fixed(1)),                   // resource_type_filter
-    always(Text),                       // resource_name_filter
-    since(1, Fixed(1)),                 // pattern_type_filter
-    always(Text),                       // principal_filter
-    always(Text),                       // host_filter
-    always(Fixed(1)),                   // operation
-    always(Fixed(1)),                   // permission_type
+    always("resource_type_filter", Fixed(1)),
+    always("resource_name_filter", Text),
+    since(1, "pattern_type_filter", Fixed(1)),
+    always("principal_filter", Text),
+    always("host_filter", Text),
+    always("operation", Fixed(1)),
+    always("permission_type", Fixed(1)),
 ];
 
 /// The body of a request to CreateAcls.
 pub static CREATE_ACLS: &[Field] = &[
-    always(Structs(&[                   // creations
-        always(Fixed(1)),               // resource_type
-        always(Text),                   // resource_name
-        since(1, Fixed(1)),             // resource_pattern_type
-        always(Text),                   // principal
-        always(Text),                   // host
-        always(Fixed(1)),               // operation
-        always(Fixed(1)),               // permission_type
+    always("creations", Structs(&[
+        always("resource_type", Fixed(1)),
+        always("resource_name", Text),
+        since(1, "resource_pattern_type", Fixed(1)),
+        always("principal", Text),
+        always("host", Text),
+        always("operation", Fixed(1)),
+        always("permission_type", Fixed(1)),
     ])),
 ];
 
 /// The body of a request to DeleteAcls.
 pub static DELETE_ACLS: &[Field] = &[
-    always(Structs(&[                   // filters
-        always(Fixed(1)),               // resource_type_filter
-        always(Text),                   // resource_name_filter
-        since(1, Fixed(1)),             // pattern_type_filter
-        always(Text),                   // principal_filter
-        always(Text),                   // host_filter
-        always(Fixed(1)),               // operation
-        always(Fixed(1)),               // permission_type
+    always("filters", Structs(&[
+        always("resource_type_filter", Fixed(1)),
+        always("resource_name_filter", Text),
+        since(1, "pattern_type_filter", Fixed(1)),
+        always("principal_filter", Text),
+        always("host_filter", Text),
+        always("operation", Fixed(1)),
+        always("permission_type", Fixed(1)),
     ])),
 ];
 
 /// The body of a request to DescribeConfigs.
 pub static DESCRIBE_CONFIGS: &[Field] = &[
-    always(Structs(&[                   // resources
-        always(Fixed(1)),               // resource_type
-        always(Text),                   // resource_name
-        always(List(&Text)),            // configuration_keys
+    always("resources", Structs(&[
+        always("resource_type", Fixed(1)),
+        always("resource_name", Text),
+        always("configuration_keys", List(&Text)),
     ])),
-    since(1, Fixed(1)),                 // include_synonyms
-    since(3, Fixed(1)),                 // include_documentation
+    since(1, "include_synonyms", Fixed(1)),
+    since(3, "include_documentation", Fixed(1)),
 ];
 
 /// The body of a request to AlterConfigs.
 pub static ALTER_CONFIGS: &[Field] = &[
-    always(Structs(&[                   // resources
-        always(Fixed(1)),               // resource_type
-        always(Text),                   // resource_name
-        always(Structs(&[               // configs
-            always(Text),               // name
-            always(Text),               // value
+    always("resources", Structs(&[
+        always("resource_type", Fixed(1)),
+        always("resource_name", Text),
+        always("configs", Structs(&[
+            always("name", Text),
+            always("value", Text),
         ])),
     ])),
-    always(Fixed(1)),                   // validate_only
+    always("validate_only", Fixed(1)),
 ];
 
 /// The body of a request to AlterReplicaLogDirs.
 pub static ALTER_REPLICA_LOG_DIRS: &[Field] = &[
-    always(Structs(&[                   // dirs
-        always(Text),                   // path
-        always(Structs(&[               // topics
-            always(Text),               // name
-            always(List(&Fixed(4))),    // partitions
+    always("dirs", Structs(&[
+        always("path", Text),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", List(&Fixed(4))),
         ])),
     ])),
 ];
 
 /// The body of a request to DescribeLogDirs.
 pub static DESCRIBE_LOG_DIRS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // topic
-        always(List(&Fixed(4))),        // partitions
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to SaslAuthenticate.
 pub static SASL_AUTHENTICATE: &[Field] = &[
-    always(Blob),                       // auth_bytes
+    always("auth_bytes", Blob),
 ];
 
 /// The body of a request to CreatePartitions.
 pub static CREATE_PARTITIONS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Fixed(4)),               // count
-        always(Structs(&[               // assignments
-            always(List(&Fixed(4))),    // broker_ids
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("count", Fixed(4)),
+        always("assignments", Structs(&[
+            always("broker_ids", List(&Fixed(4))),
         ])),
     ])),
-    always(Fixed(4)),                   // timeout_ms
-    always(Fixed(1)),                   // validate_only
+    always("timeout_ms", Fixed(4)),
+    always("validate_only", Fixed(1)),
 ];
 
 /// The body of a request to CreateDelegationToken.
 pub static CREATE_DELEGATION_TOKEN: &[Field] = &[
-    since(3, Text),                     // owner_principal_type
-    since(3, Text),                     // owner_principal_name
-    always(Structs(&[                   // renewers
-        always(Text),                   // principal_type
-        always(Text),                   // principal_name
+    since(3, "owner_principal_type", Text),
+    since(3, "owner_principal_name", Text),
+    always("renewers", Structs(&[
+        always("principal_type", Text),
+        always("principal_name", Text),
     ])),
-    always(Fixed(8)),                   // max_lifetime_ms
+    always("max_lifetime_ms", Fixed(8)),
 ];
 
 /// The body of a request to RenewDelegationToken.
 pub static RENEW_DELEGATION_TOKEN: &[Field] = &[
-    always(Blob),                       // hmac
-    always(Fixed(8)),                   // renew_period_ms
+    always("hmac", Blob),
+    always("renew_period_ms", Fixed(8)),
 ];
 
 /// The body of a request to ExpireDelegationToken.
 pub static EXPIRE_DELEGATION_TOKEN: &[Field] = &[
-    always(Blob),                       // hmac
-    always(Fixed(8)),                   // expiry_time_period_ms
+    always("hmac", Blob),
+    always("expiry_time_period_ms", Fixed(8)),
 ];
 
 /// The body of a request to DescribeDelegationToken.
 pub static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
-    always(Structs(&[                   // owners
-        always(Text),                   // principal_type
-        always(Text),                   // principal_name
+    always("owners", Structs(&[
+        always("principal_type", Text),
+        always("principal_name", Text),
     ])),
 ];
 
 /// The body of a request to DeleteGroups.
 pub static DELETE_GROUPS: &[Field] = &[
-    always(List(&Text)),                // groups_names
+    always("group_id", List(&Text)),
 ];
 
 /// The body of a request to ElectLeaders.
 pub static ELECT_LEADERS: &[Field] = &[
-    since(1, Fixed(1)),                 // election_type
-    always(Structs(&[                   // topic_partitions
-        always(Text),                   // topic
-        always(List(&Fixed(4))),        // partitions
+    since(1, "election_type", Fixed(1)),
+    always("topic_partitions", Structs(&[
+        always("topic", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
-    always(Fixed(4)),                   // timeout_ms
+    always("timeout_ms", Fixed(4)),
 ];
 
 /// The body of a request to IncrementalAlterConfigs.
 pub static INCREMENTAL_ALTER_CONFIGS: &[Field] = &[
-    always(Structs(&[                   // resources
-        always(Fixed(1)),               // resource_type
-        always(Text),                   // resource_name
-        always(Structs(&[               // configs
-            always(Text),               // name
-            always(Fixed(1)),           // config_operation
-            always(Text),               // value
+    always("resources", Structs(&[
+        always("resource_type", Fixed(1)),
+        always("resource_name", Text),
+        always("configs", Structs(&[
+            always("name", Text),
+            always("config_operation", Fixed(1)),
+            always("value", Text),
         ])),
     ])),
-    always(Fixed(1)),                   // validate_only
+    always("validate_only", Fixed(1)),
 ];
 
 /// The body of a request to AlterPartitionReassignments.
 pub static ALTER_PARTITION_REASSIGNMENTS: &[Field] = &[
-    always(Fixed(4)),                   // timeout_ms
-    since(1, Fixed(1)),                 // allow_replication_factor_change
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(List(&Fixed(4))),    // replicas
+    always("timeout_ms", Fixed(4)),
+    since(1, "allow_replication_factor_change", Fixed(1)),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("replicas", List(&Fixed(4))),
         ])),
     ])),
 ];
 
 /// The body of a request to ListPartitionReassignments.
 pub static LIST_PARTITION_REASSIGNMENTS: &[Field] = &[
-    always(Fixed(4)),                   // timeout_ms
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(List(&Fixed(4))),        // partition_indexes
+    always("timeout_ms", Fixed(4)),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partition_indexes", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to OffsetDelete.
 pub static OFFSET_DELETE: &[Field] = &[
-    always(Text),                       // group_id
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
+    always("group_id", Text),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
         ])),
     ])),
 ];
 
 /// The body of a request to DescribeClientQuotas.
 pub static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
-    always(Structs(&[                   // components
-        always(Text),                   // entity_type
-        always(Fixed(1)),               // match_type
-        always(Text),                   // match
+    always("components", Structs(&[
+        always("entity_type", Text),
+        always("match_type", Fixed(1)),
+        always("match", Text),
     ])),
-    always(Fixed(1)),                   // strict
+    always("strict", Fixed(1)),
 ];
 
 /// The body of a request to AlterClientQuotas.
 pub static ALTER_CLIENT_QUOTAS: &[Field] = &[
-    always(Structs(&[                   // entries
-        always(Structs(&[               // entity
-            always(Text),               // entity_type
-            always(Text),               // entity_name
+    always("entries", Structs(&[
+        always("entity", Structs(&[
+            always("entity_type", Text),
+            always("entity_name", Text),
         ])),
-        always(Structs(&[               // ops
-            always(Text),               // key
-            always(Fixed(8)),           // value
-            always(Fixed(1)),           // remove
+        always("ops", Structs(&[
+            always("key", Text),
+            always("value", Fixed(8)),
+            always("remove", Fixed(1)),
         ])),
     ])),
-    always(Fixed(1)),                   // validate_only
+    always("validate_only", Fixed(1)),
 ];
 
 /// The body of a request to DescribeUserScramCredentials.
 pub static DESCRIBE_USER_SCRAM_CREDENTIALS: &[Field] = &[
-    always(Structs(&[                   // users
-        always(Text),                   // name
+    always("users", Structs(&[
+        always("name", Text),
     ])),
 ];
 
 /// The body of a request to AlterUserScramCredentials.
 pub static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
-    always(Structs(&[                   // deletions
-        always(Text),                   // name
-        always(Fixed(1)),               // mechanism
+    always("deletions", Structs(&[
+        always("name", Text),
+        always("mechanism", Fixed(1)),
     ])),
-    always(Structs(&[                   // upsertions
-        always(Text),                   // name
-        always(Fixed(1)),               // mechanism
-        always(Fixed(4)),               // iterations
-        always(Blob),                   // salt
-        always(Blob),                   // salted_password
+    always("upsertions", Structs(&[
+        always("name", Text),
+        always("mechanism", Fixed(1)),
+        always("iterations", Fixed(4)),
+        always("salt", Blob),
+        always("salted_password", Blob),
     ])),
 ];
 
 /// The body of a request to DescribeQuorum.
 pub static DESCRIBE_QUORUM: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // topic_name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
         ])),
     ])),
 ];
 
 /// The body of a request to UpdateFeatures.
 pub static UPDATE_FEATURES: &[Field] = &[
-    always(Fixed(4)),                   // timeout_ms
-    always(Structs(&[                   // feature_updates
-        always(Text),                   // feature
-        always(Fixed(2)),               // max_version_level
-        until(0, Fixed(1)),             // allow_downgrade
-        since(1, Fixed(1)),             // upgrade_type
+    always("timeout_ms", Fixed(4)),
+    always("feature_updates", Structs(&[
+        always("feature", Text),
+        always("max_version_level", Fixed(2)),
+        until(0, "allow_downgrade", Fixed(1)),
+        since(1, "upgrade_type", Fixed(1)),
     ])),
-    since(1, Fixed(1)),                 // validate_only
+    since(1, "validate_only", Fixed(1)),
 ];
 
 /// The body of a request to DescribeCluster.
 pub static DESCRIBE_CLUSTER: &[Field] = &[
-    always(Fixed(1)),                   // include_cluster_authorized_operations
-    since(1, Fixed(1)),                 // endpoint_type
-    since(2, Fixed(1)),                 // include_fenced_brokers
+    always("include_cluster_authorized_operations", Fixed(1)),
+    since(1, "endpoint_type", Fixed(1)),
+    since(2, "include_fenced_brokers", Fixed(1)),
 ];
 
 /// The body of a request to DescribeProducers.
 pub static DESCRIBE_PRODUCERS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // name
-        always(List(&Fixed(4))),        // partition_indexes
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partition_indexes", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to UnregisterBroker.
 pub static UNREGISTER_BROKER: &[Field] = &[
-    always(Fixed(4)),                   // broker_id
+    always("broker_id", Fixed(4)),
 ];
 
 /// The body of a request to DescribeTransactions.
 pub static DESCRIBE_TRANSACTIONS: &[Field] = &[
-    always(List(&Text)),                // transactional_ids
+    always("transactional_id", List(&Text)),
 ];
 
 /// The body of a request to ListTransactions.
 pub static LIST_TRANSACTIONS: &[Field] = &[
-    always(List(&Text)),                // state_filters
-    always(List(&Fixed(8))),            // producer_id_filters
-    since(1, Fixed(8)),                 // duration_filter
-    since(2, Text),                     // transactional_id_pattern
+    always("state_filters", List(&Text)),
+    always("producer_id_filters", List(&Fixed(8))),
+    since(1, "duration_filter", Fixed(8)),
+    since(2, "transactional_id_pattern", Text),
 ];
 
 /// The body of a request to ConsumerGroupHeartbeat.
 pub static CONSUMER_GROUP_HEARTBEAT: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // member_epoch
-    always(Text),                       // instance_id
-    always(Text),                       // rack_id
-    always(Fixed(4)),                   // rebalance_timeout_ms
-    always(List(&Text)),                // subscribed_topic_names
-    since(1, Text),                     // subscribed_topic_regex
-    always(Text),                       // server_assignor
-    always(Structs(&[                   // topic_partitions
-        always(Fixed(16)),              // topic_id
-        always(List(&Fixed(4))),        // partitions
+    always("group_id", Text),
+    always("member_id", Text),
+    always("member_epoch", Fixed(4)),
+    always("instance_id", Text),
+    always("rack_id", Text),
+    always("rebalance_timeout_ms", Fixed(4)),
+    always("topic", List(&Text)),
+    since(1, "subscribed_topic_regex", Text),
+    always("server_assignor", Text),
+    always("topic_partitions", Structs(&[
+        always("topic_id", Fixed(16)),
+        always("partitions", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to ConsumerGroupDescribe.
 pub static CONSUMER_GROUP_DESCRIBE: &[Field] = &[
-    always(List(&Text)),                // group_ids
-    always(Fixed(1)),                   // include_authorized_operations
+    always("group_id", List(&Text)),
+    always("include_authorized_operations", Fixed(1)),
 ];
 
 /// The body of a request to GetTelemetrySubscriptions.
 pub static GET_TELEMETRY_SUBSCRIPTIONS: &[Field] = &[
-    always(Fixed(16)),                  // client_instance_id
+    always("client_instance_id", Fixed(16)),
 ];
 
 /// The body of a request to PushTelemetry.
 pub static PUSH_TELEMETRY: &[Field] = &[
-    always(Fixed(16)),                  // client_instance_id
-    always(Fixed(4)),                   // subscription_id
-    always(Fixed(1)),                   // terminating
-    always(Fixed(1)),                   // compression_type
-    always(Blob),                       // metrics
+    always("client_instance_id", Fixed(16)),
+    always("subscription_id", Fixed(4)),
+    always("terminating", Fixed(1)),
+    always("compression_type", Fixed(1)),
+    always("metrics", Blob),
 ];
 
 /// The body of a request to ListConfigResources.
 pub static LIST_CONFIG_RESOURCES: &[Field] = &[
-    since(1, List(&Fixed(1))),          // resource_types
+    since(1, "resource_types", List(&Fixed(1))),
 ];
 
 /// The body of a request to DescribeTopicPartitions.
 pub static DESCRIBE_TOPIC_PARTITIONS: &[Field] = &[
-    always(Structs(&[                   // topics
-        always(Text),                   // name
+    always("topics", Structs(&[
+        always("topic", Text),
     ])),
-    always(Fixed(4)),                   // response_partition_limit
-    always(Optional(&[                  // cursor
-        always(Text),                   // topic_name
-        always(Fixed(4)),               // partition_index
+    always("response_partition_limit", Fixed(4)),
+    always("cursor", Optional(&[
+        always("topic", Text),
+        always("partition_index", Fixed(4)),
     ])),
 ];
 
 /// The body of a request to ShareGroupHeartbeat.
 pub static SHARE_GROUP_HEARTBEAT: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // member_epoch
-    always(Text),                       // rack_id
-    always(List(&Text)),                // subscribed_topic_names
+    always("group_id", Text),
+    always("member_id", Text),
+    always("member_epoch", Fixed(4)),
+    always("rack_id", Text),
+    always("topic", List(&Text)),
 ];
 
 /// The body of a request to ShareGroupDescribe.
 pub static SHARE_GROUP_DESCRIBE: &[Field] = &[
-    always(List(&Text)),                // group_ids
-    always(Fixed(1)),                   // include_authorized_operations
+    always("group_id", List(&Text)),
+    always("include_authorized_operations", Fixed(1)),
 ];
 
 /// The body of a request to ShareFetch.
 pub static SHARE_FETCH: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // share_session_epoch
-    always(Fixed(4)),                   // max_wait_ms
-    always(Fixed(4)),                   // min_bytes
-    always(Fixed(4)),                   // max_bytes
-    always(Fixed(4)),                   // max_records
-    always(Fixed(4)),                   // batch_size
-    since(2, Fixed(1)),                 // share_acquire_mode
-    since(2, Fixed(1)),                 // is_renew_ack
-    always(Structs(&[                   // topics
-        always(Fixed(16)),              // topic_id
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Structs(&[           // acknowledgement_batches
-                always(Fixed(8)),       // first_offset
-                always(Fixed(8)),       // last_offset
-                always(List(&Fixed(1))), // acknowledge_types
+    always("group_id", Text),
+    always("member_id", Text),
+    always("share_session_epoch", Fixed(4)),
+    always("max_wait_ms", Fixed(4)),
+    always("min_bytes", Fixed(4)),
+    always("max_bytes", Fixed(4)),
+    always("max_records", Fixed(4)),
+    always("batch_size", Fixed(4)),
+    since(2, "share_acquire_mode", Fixed(1)),
+    since(2, "is_renew_ack", Fixed(1)),
+    always("topics", Structs(&[
+        always("topic_id", Fixed(16)),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("acknowledgement_batches", Structs(&[
+                always("first_offset", Fixed(8)),
+                always("last_offset", Fixed(8)),
+                always("acknowledge_types", List(&Fixed(1))),
             ])),
         ])),
     ])),
-    always(Structs(&[                   // forgotten_topics_data
-        always(Fixed(16)),              // topic_id
-        always(List(&Fixed(4))),        // partitions
+    always("forgotten_topics_data", Structs(&[
+        always("topic_id", Fixed(16)),
+        always("partitions", List(&Fixed(4))),
     ])),
 ];
 
 /// The body of a request to ShareAcknowledge.
 pub static SHARE_ACKNOWLEDGE: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // share_session_epoch
-    since(2, Fixed(1)),                 // is_renew_ack
-    always(Structs(&[                   // topics
-        always(Fixed(16)),              // topic_id
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Structs(&[           // acknowledgement_batches
-                always(Fixed(8)),       // first_offset
-                always(Fixed(8)),       // last_offset
-                always(List(&Fixed(1))), // acknowledge_types
+    always("group_id", Text),
+    always("member_id", Text),
+    always("share_session_epoch", Fixed(4)),
+    since(2, "is_renew_ack", Fixed(1)),
+    always("topics", Structs(&[
+        always("topic_id", Fixed(16)),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("acknowledgement_batches", Structs(&[
+                always("first_offset", Fixed(8)),
+                always("last_offset", Fixed(8)),
+                always("acknowledge_types", List(&Fixed(1))),
             ])),
         ])),
     ])),
@@ -750,174 +750,174 @@ pub static SHARE_ACKNOWLEDGE: &[Field] = &[
 
 /// The body of a request to AddRaftVoter.
 pub static ADD_RAFT_VOTER: &[Field] = &[
-    always(Text),                       // cluster_id
-    always(Fixed(4)),                   // timeout_ms
-    always(Fixed(4)),                   // voter_id
-    always(Fixed(16)),                  // voter_directory_id
-    always(Structs(&[                   // listeners
-        always(Text),                   // name
-        always(Text),                   // host
-        always(Fixed(2)),               // port
+    always("cluster_id", Text),
+    always("timeout_ms", Fixed(4)),
+    always("voter_id", Fixed(4)),
+    always("voter_directory_id", Fixed(16)),
+    always("listeners", Structs(&[
+        always("name", Text),
+        always("host", Text),
+        always("port", Fixed(2)),
     ])),
-    since(1, Fixed(1)),                 // ack_when_committed
+    since(1, "ack_when_committed", Fixed(1)),
 ];
 
 /// The body of a request to RemoveRaftVoter.
 pub static REMOVE_RAFT_VOTER: &[Field] = &[
-    always(Text),                       // cluster_id
-    always(Fixed(4)),                   // voter_id
-    always(Fixed(16)),                  // voter_directory_id
+    always("cluster_id", Text),
+    always("voter_id", Fixed(4)),
+    always("voter_directory_id", Fixed(16)),
 ];
 
 /// The body of a request to StreamsGroupHeartbeat.
 pub static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // member_epoch
-    always(Fixed(4)),                   // endpoint_information_epoch
-    always(Text),                       // instance_id
-    always(Text),                       // rack_id
-    always(Fixed(4)),                   // rebalance_timeout_ms
-    always(Optional(&[                  // topology
-        always(Fixed(4)),               // epoch
-        always(Structs(&[               // subtopologies
-            always(Text),               // subtopology_id
-            always(List(&Text)),        // source_topics
-            always(List(&Text)),        // source_topic_regex
-            always(Structs(&[           // state_changelog_topics
-                always(Text),           // name
-                always(Fixed(4)),       // partitions
-                always(Fixed(2)),       // replication_factor
-                always(Structs(&[       // topic_configs
-                    always(Text),       // key
-                    always(Text),       // value
+    always("group_id", Text),
+    always("member_id", Text),
+    always("member_epoch", Fixed(4)),
+    always("endpoint_information_epoch", Fixed(4)),
+    always("instance_id", Text),
+    always("rack_id", Text),
+    always("rebalance_timeout_ms", Fixed(4)),
+    always("topology", Optional(&[
+        always("epoch", Fixed(4)),
+        always("subtopologies", Structs(&[
+            always("subtopology_id", Text),
+            always("topic", List(&Text)),
+            always("source_topic_regex", List(&Text)),
+            always("state_changelog_topics", Structs(&[
+                always("topic", Text),
+                always("partitions", Fixed(4)),
+                always("replication_factor", Fixed(2)),
+                always("topic_configs", Structs(&[
+                    always("key", Text),
+                    always("value", Text),
                 ])),
             ])),
-            always(List(&Text)),        // repartition_sink_topics
-            always(Structs(&[           // repartition_source_topics
-                always(Text),           // name
-                always(Fixed(4)),       // partitions
-                always(Fixed(2)),       // replication_factor
-                always(Structs(&[       // topic_configs
-                    always(Text),       // key
-                    always(Text),       // value
+            always("topic", List(&Text)),
+            always("repartition_source_topics", Structs(&[
+                always("topic", Text),
+                always("partitions", Fixed(4)),
+                always("replication_factor", Fixed(2)),
+                always("topic_configs", Structs(&[
+                    always("key", Text),
+                    always("value", Text),
                 ])),
             ])),
-            always(Structs(&[           // copartition_groups
-                always(List(&Fixed(2))), // source_topics
-                always(List(&Fixed(2))), // source_topic_regex
-                always(List(&Fixed(2))), // repartition_source_topics
+            always("copartition_groups", Structs(&[
+                always("source_topics", List(&Fixed(2))),
+                always("source_topic_regex", List(&Fixed(2))),
+                always("repartition_source_topics", List(&Fixed(2))),
             ])),
         ])),
     ])),
-    always(Structs(&[                   // active_tasks
-        always(Text),                   // subtopology_id
-        always(List(&Fixed(4))),        // partitions
+    always("active_tasks", Structs(&[
+        always("subtopology_id", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
-    always(Structs(&[                   // standby_tasks
-        always(Text),                   // subtopology_id
-        always(List(&Fixed(4))),        // partitions
+    always("standby_tasks", Structs(&[
+        always("subtopology_id", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
-    always(Structs(&[                   // warmup_tasks
-        always(Text),                   // subtopology_id
-        always(List(&Fixed(4))),        // partitions
+    always("warmup_tasks", Structs(&[
+        always("subtopology_id", Text),
+        always("partitions", List(&Fixed(4))),
     ])),
-    always(Text),                       // process_id
-    always(Optional(&[                  // user_endpoint
-        always(Text),                   // host
-        always(Fixed(2)),               // port
+    always("process_id", Text),
+    always("user_endpoint", Optional(&[
+        always("host", Text),
+        always("port", Fixed(2)),
     ])),
-    always(Structs(&[                   // client_tags
-        always(Text),                   // key
-        always(Text),                   // value
+    always("client_tags", Structs(&[
+        always("key", Text),
+        always("value", Text),
     ])),
-    always(Structs(&[                   // task_offsets
-        always(Text),                   // subtopology_id
-        always(Fixed(4)),               // partition
-        always(Fixed(8)),               // offset
+    always("task_offsets", Structs(&[
+        always("subtopology_id", Text),
+        always("partition", Fixed(4)),
+        always("offset", Fixed(8)),
     ])),
-    always(Structs(&[                   // task_end_offsets
-        always(Text),                   // subtopology_id
-        always(Fixed(4)),               // partition
-        always(Fixed(8)),               // offset
+    always("task_end_offsets", Structs(&[
+        always("subtopology_id", Text),
+        always("partition", Fixed(4)),
+        always("offset", Fixed(8)),
     ])),
-    always(Fixed(1)),                   // shutdown_application
+    always("shutdown_application", Fixed(1)),
 ];
 
 /// The body of a request to StreamsGroupDescribe.
 pub static STREAMS_GROUP_DESCRIBE: &[Field] = &[
-    always(List(&Text)),                // group_ids
-    always(Fixed(1)),                   // include_authorized_operations
-    since(1, Fixed(1)),                 // include_topology_description
+    always("group_id", List(&Text)),
+    always("include_authorized_operations", Fixed(1)),
+    since(1, "include_topology_description", Fixed(1)),
 ];
 
 /// The body of a request to DescribeShareGroupOffsets.
 pub static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
-    always(Structs(&[                   // groups
-        always(Text),                   // group_id
-        always(Structs(&[               // topics
-            always(Text),               // topic_name
-            always(List(&Fixed(4))),    // partitions
+    always("groups", Structs(&[
+        always("group_id", Text),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", List(&Fixed(4))),
         ])),
     ])),
 ];
 
 /// The body of a request to AlterShareGroupOffsets.
 pub static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
-    always(Text),                       // group_id
-    always(Structs(&[                   // topics
-        always(Text),                   // topic_name
-        always(Structs(&[               // partitions
-            always(Fixed(4)),           // partition_index
-            always(Fixed(8)),           // start_offset
+    always("group_id", Text),
+    always("topics", Structs(&[
+        always("topic", Text),
+        always("partitions", Structs(&[
+            always("partition_index", Fixed(4)),
+            always("start_offset", Fixed(8)),
         ])),
     ])),
 ];
 
 /// The body of a request to DeleteShareGroupOffsets.
 pub static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
-    always(Text),                       // group_id
-    always(Structs(&[                   // topics
-        always(Text),                   // topic_name
+    always("group_id", Text),
+    always("topics", Structs(&[
+        always("topic", Text),
     ])),
 ];
 
 /// The body of a request to StreamsGroupTopologyDescriptionUpdate.
 pub static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
-    always(Text),                       // group_id
-    always(Text),                       // member_id
-    always(Fixed(4)),                   // topology_epoch
-    always(Structs(&[                   // subtopologies
-        always(Text),                   // subtopology_id
-        always(Structs(&[               // nodes
-            always(Text),               // name
-            always(Fixed(1)),           // node_type
-            always(List(&Text)),        // source_topics
-            always(Text),               // sink_topic
-            always(List(&Text)),        // stores
-            always(List(&Text)),        // successors
+    always("group_id", Text),
+    always("member_id", Text),
+    always("topology_epoch", Fixed(4)),
+    always("subtopologies", Structs(&[
+        always("subtopology_id", Text),
+        always("nodes", Structs(&[
+            always("name", Text),
+            always("node_type", Fixed(1)),
+            always("topic", List(&Text)),
+            always("topic", Text),
+            always("stores", List(&Text)),
+            always("successors", List(&Text)),
         ])),
     ])),
-    always(Structs(&[                   // global_stores
-        always(Text),                   // name
-        always(Fixed(1)),               // node_type
-        always(List(&Text)),            // source_topics
-        always(Text),                   // sink_topic
-        always(List(&Text)),            // stores
-        always(List(&Text)),            // successors
-        always(Tags),                   // of source
-        always(Text),                   // name
-        always(Fixed(1)),               // node_type
-        always(List(&Text)),            // source_topics
-        always(Text),                   // sink_topic
-        always(List(&Text)),            // stores
-        always(List(&Text)),            // successors
-        always(Tags),                   // of processor
+    always("global_stores", Structs(&[
+        always("name", Text),
+        always("node_type", Fixed(1)),
+        always("topic", List(&Text)),
+        always("topic", Text),
+        always("stores", List(&Text)),
+        always("successors", List(&Text)),
+        always("source", Tags),
+        always("name", Text),
+        always("node_type", Fixed(1)),
+        always("topic", List(&Text)),
+        always("topic", Text),
+        always("stores", List(&Text)),
+        always("successors", List(&Text)),
+        always("processor", Tags),
     ])),
-    always(Tags),                       // of topology_description
+    always("topology_description", Tags),
 ];
 
 /// The body of a request to UnregisterController.
 pub static UNREGISTER_CONTROLLER: &[Field] = &[
-    always(Fixed(4)),                   // controller_id
+    always("controller_id", Fixed(4)),
 ];

@@ -2,247 +2,1152 @@
 // Do not edit. The definitions are copyright The Apache Software Foundation, and licensed under
 // the Apache License, Version 2.0; see NOTICE.
 
-//! The layouts of the responses that a mirror gets from its source.
+//! The layout of each response body.
 
-use crate::guard::schema::Kind::{Blob, Fixed, List, Structs, Text};
-use crate::guard::schema::{Field, always, between, since, until};
+use crate::guard::schema::Kind::{Blob, Fixed, List, Optional, Structs, Tags, Text};
+use crate::guard::schema::{Response, always, between, since, until};
 
-/// Each layout with its API key.
-pub(crate) static RESPONSES: &[(i16, &[Field])] = &[
-    (2, &[                              // ListOffsets
-        since(2, Fixed(4)),             // throttle_time_ms
-        always(Structs(&[               // topics
-            always(Text),               // name
-            always(Structs(&[           // partitions
-                always(Fixed(4)),       // partition_index
-                always(Fixed(2)),       // error_code
-                since(1, Fixed(8)),     // timestamp
-                since(1, Fixed(8)),     // offset
-                since(4, Fixed(4)),     // leader_epoch
+pub(crate) static RESPONSES: &[Response] = &[
+    Response { key: 0, is_guarded: false, fields: &[ // Produce
+        always("responses", Structs(&[
+            until(12, "topic", Text),
+            since(13, "topic_id", Fixed(16)),
+            always("partition_responses", Structs(&[
+                always("index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("base_offset", Fixed(8)),
+                always("log_append_time_ms", Fixed(8)),
+                since(5, "log_start_offset", Fixed(8)),
+                since(8, "record_errors", Structs(&[
+                    always("batch_index", Fixed(4)),
+                    always("batch_index_error_message", Text),
+                ])),
+                since(8, "error_message", Text),
             ])),
         ])),
-    ]),
-    (3, &[                              // Metadata
-        since(3, Fixed(4)),             // throttle_time_ms
-        always(Structs(&[               // brokers
-            always(Fixed(4)),           // node_id
-            always(Text),               // host
-            always(Fixed(4)),           // port
-            since(1, Text),             // rack
-        ])),
-        since(2, Text),                 // cluster_id
-        since(1, Fixed(4)),             // controller_id
-        always(Structs(&[               // topics
-            always(Fixed(2)),           // error_code
-            always(Text),               // name
-            since(10, Fixed(16)),       // topic_id
-            since(1, Fixed(1)),         // is_internal
-            always(Structs(&[           // partitions
-                always(Fixed(2)),       // error_code
-                always(Fixed(4)),       // partition_index
-                always(Fixed(4)),       // leader_id
-                since(7, Fixed(4)),     // leader_epoch
-                always(List(&Fixed(4))), // replica_nodes
-                always(List(&Fixed(4))), // isr_nodes
-                since(5, List(&Fixed(4))), // offline_replicas
-            ])),
-            since(8, Fixed(4)),         // topic_authorized_operations
-        ])),
-        between(8, 10, Fixed(4)),       // cluster_authorized_operations
-        since(13, Fixed(2)),            // error_code
-    ]),
-    (9, &[                              // OffsetFetch
-        since(3, Fixed(4)),             // throttle_time_ms
-        until(7, Structs(&[             // topics
-            until(7, Text),             // name
-            until(7, Structs(&[         // partitions
-                until(7, Fixed(4)),     // partition_index
-                until(7, Fixed(8)),     // committed_offset
-                between(5, 7, Fixed(4)), // committed_leader_epoch
-                until(7, Text),         // metadata
-                until(7, Fixed(2)),     // error_code
+        always("throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 1, is_guarded: false, fields: &[ // Fetch
+        always("throttle_time_ms", Fixed(4)),
+        since(7, "error_code", Fixed(2)),
+        since(7, "session_id", Fixed(4)),
+        always("responses", Structs(&[
+            until(12, "topic", Text),
+            since(13, "topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("high_watermark", Fixed(8)),
+                always("last_stable_offset", Fixed(8)),
+                since(5, "log_start_offset", Fixed(8)),
+                always("aborted_transactions", Structs(&[
+                    always("producer_id", Fixed(8)),
+                    always("first_offset", Fixed(8)),
+                ])),
+                since(11, "preferred_read_replica", Fixed(4)),
+                always("records", Blob),
             ])),
         ])),
-        between(2, 7, Fixed(2)),        // error_code
-        since(8, Structs(&[             // groups
-            always(Text),               // group_id
-            always(Structs(&[           // topics
-                until(9, Text),         // name
-                since(10, Fixed(16)),   // topic_id
-                always(Structs(&[       // partitions
-                    always(Fixed(4)),   // partition_index
-                    always(Fixed(8)),   // committed_offset
-                    always(Fixed(4)),   // committed_leader_epoch
-                    always(Text),       // metadata
-                    always(Fixed(2)),   // error_code
+    ] },
+    Response { key: 2, is_guarded: true, fields: &[ // ListOffsets
+        since(2, "throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                since(1, "timestamp", Fixed(8)),
+                since(1, "offset", Fixed(8)),
+                since(4, "leader_epoch", Fixed(4)),
+            ])),
+        ])),
+    ] },
+    Response { key: 3, is_guarded: true, fields: &[ // Metadata
+        since(3, "throttle_time_ms", Fixed(4)),
+        always("brokers", Structs(&[
+            always("node_id", Fixed(4)),
+            always("host", Text),
+            always("port", Fixed(4)),
+            since(1, "rack", Text),
+        ])),
+        since(2, "cluster_id", Text),
+        since(1, "controller_id", Fixed(4)),
+        always("topics", Structs(&[
+            always("error_code", Fixed(2)),
+            always("topic", Text),
+            since(10, "topic_id", Fixed(16)),
+            since(1, "is_internal", Fixed(1)),
+            always("partitions", Structs(&[
+                always("error_code", Fixed(2)),
+                always("partition_index", Fixed(4)),
+                always("leader_id", Fixed(4)),
+                since(7, "leader_epoch", Fixed(4)),
+                always("replica_nodes", List(&Fixed(4))),
+                always("isr_nodes", List(&Fixed(4))),
+                since(5, "offline_replicas", List(&Fixed(4))),
+            ])),
+            since(8, "topic_authorized_operations", Fixed(4)),
+        ])),
+        between(8, 10, "cluster_authorized_operations", Fixed(4)),
+        since(13, "error_code", Fixed(2)),
+    ] },
+    Response { key: 8, is_guarded: false, fields: &[ // OffsetCommit
+        since(3, "throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            until(9, "topic", Text),
+            since(10, "topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+            ])),
+        ])),
+    ] },
+    Response { key: 9, is_guarded: true, fields: &[ // OffsetFetch
+        since(3, "throttle_time_ms", Fixed(4)),
+        until(7, "topics", Structs(&[
+            until(7, "topic", Text),
+            until(7, "partitions", Structs(&[
+                until(7, "partition_index", Fixed(4)),
+                until(7, "committed_offset", Fixed(8)),
+                between(5, 7, "committed_leader_epoch", Fixed(4)),
+                until(7, "metadata", Text),
+                until(7, "error_code", Fixed(2)),
+            ])),
+        ])),
+        between(2, 7, "error_code", Fixed(2)),
+        since(8, "groups", Structs(&[
+            always("group_id", Text),
+            always("topics", Structs(&[
+                until(9, "topic", Text),
+                since(10, "topic_id", Fixed(16)),
+                always("partitions", Structs(&[
+                    always("partition_index", Fixed(4)),
+                    always("committed_offset", Fixed(8)),
+                    always("committed_leader_epoch", Fixed(4)),
+                    always("metadata", Text),
+                    always("error_code", Fixed(2)),
                 ])),
             ])),
-            always(Fixed(2)),           // error_code
+            always("error_code", Fixed(2)),
         ])),
-    ]),
-    (10, &[                             // FindCoordinator
-        since(1, Fixed(4)),             // throttle_time_ms
-        until(3, Fixed(2)),             // error_code
-        between(1, 3, Text),            // error_message
-        until(3, Fixed(4)),             // node_id
-        until(3, Text),                 // host
-        until(3, Fixed(4)),             // port
-        since(4, Structs(&[             // coordinators
-            always(Text),               // key
-            always(Fixed(4)),           // node_id
-            always(Text),               // host
-            always(Fixed(4)),           // port
-            always(Fixed(2)),           // error_code
-            always(Text),               // error_message
+    ] },
+    Response { key: 10, is_guarded: true, fields: &[ // FindCoordinator
+        since(1, "throttle_time_ms", Fixed(4)),
+        until(3, "error_code", Fixed(2)),
+        between(1, 3, "error_message", Text),
+        until(3, "node_id", Fixed(4)),
+        until(3, "host", Text),
+        until(3, "port", Fixed(4)),
+        since(4, "coordinators", Structs(&[
+            always("key", Text),
+            always("node_id", Fixed(4)),
+            always("host", Text),
+            always("port", Fixed(4)),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
         ])),
-    ]),
-    (16, &[                             // ListGroups
-        since(1, Fixed(4)),             // throttle_time_ms
-        always(Fixed(2)),               // error_code
-        always(Structs(&[               // groups
-            always(Text),               // group_id
-            always(Text),               // protocol_type
-            since(4, Text),             // group_state
-            since(5, Text),             // group_type
+    ] },
+    Response { key: 11, is_guarded: false, fields: &[ // JoinGroup
+        since(2, "throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("generation_id", Fixed(4)),
+        since(7, "protocol_type", Text),
+        always("protocol_name", Text),
+        always("leader", Text),
+        since(9, "skip_assignment", Fixed(1)),
+        always("member_id", Text),
+        always("members", Structs(&[
+            always("member_id", Text),
+            since(5, "group_instance_id", Text),
+            always("metadata", Blob),
         ])),
-    ]),
-    (17, &[                             // SaslHandshake
-        always(Fixed(2)),               // error_code
-        always(List(&Text)),            // mechanisms
-    ]),
-    (23, &[                             // OffsetForLeaderEpoch
-        since(2, Fixed(4)),             // throttle_time_ms
-        always(Structs(&[               // topics
-            always(Text),               // topic
-            always(Structs(&[           // partitions
-                always(Fixed(2)),       // error_code
-                always(Fixed(4)),       // partition
-                since(1, Fixed(4)),     // leader_epoch
-                always(Fixed(8)),       // end_offset
+    ] },
+    Response { key: 12, is_guarded: false, fields: &[ // Heartbeat
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+    ] },
+    Response { key: 13, is_guarded: false, fields: &[ // LeaveGroup
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        since(3, "members", Structs(&[
+            always("member_id", Text),
+            always("group_instance_id", Text),
+            always("error_code", Fixed(2)),
+        ])),
+    ] },
+    Response { key: 14, is_guarded: false, fields: &[ // SyncGroup
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        since(5, "protocol_type", Text),
+        since(5, "protocol_name", Text),
+        always("assignment", Blob),
+    ] },
+    Response { key: 15, is_guarded: false, fields: &[ // DescribeGroups
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("groups", Structs(&[
+            always("error_code", Fixed(2)),
+            since(6, "error_message", Text),
+            always("group_id", Text),
+            always("group_state", Text),
+            always("protocol_type", Text),
+            always("protocol_data", Text),
+            always("members", Structs(&[
+                always("member_id", Text),
+                since(4, "group_instance_id", Text),
+                always("client_id", Text),
+                always("client_host", Text),
+                always("member_metadata", Blob),
+                always("member_assignment", Blob),
+            ])),
+            since(3, "authorized_operations", Fixed(4)),
+        ])),
+    ] },
+    Response { key: 16, is_guarded: true, fields: &[ // ListGroups
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("groups", Structs(&[
+            always("group_id", Text),
+            always("protocol_type", Text),
+            since(4, "group_state", Text),
+            since(5, "group_type", Text),
+        ])),
+    ] },
+    Response { key: 17, is_guarded: true, fields: &[ // SaslHandshake
+        always("error_code", Fixed(2)),
+        always("mechanisms", List(&Text)),
+    ] },
+    Response { key: 18, is_guarded: false, fields: &[ // ApiVersions
+        always("error_code", Fixed(2)),
+        always("api_keys", Structs(&[
+            always("api_key", Fixed(2)),
+            always("min_version", Fixed(2)),
+            always("max_version", Fixed(2)),
+        ])),
+        since(1, "throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 19, is_guarded: false, fields: &[ // CreateTopics
+        since(2, "throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            since(7, "topic_id", Fixed(16)),
+            always("error_code", Fixed(2)),
+            since(1, "error_message", Text),
+            since(5, "num_partitions", Fixed(4)),
+            since(5, "replication_factor", Fixed(2)),
+            since(5, "configs", Structs(&[
+                always("name", Text),
+                always("value", Text),
+                always("read_only", Fixed(1)),
+                always("config_source", Fixed(1)),
+                always("is_sensitive", Fixed(1)),
             ])),
         ])),
-    ]),
-    (29, &[                             // DescribeAcls
-        always(Fixed(4)),               // throttle_time_ms
-        always(Fixed(2)),               // error_code
-        always(Text),                   // error_message
-        always(Structs(&[               // resources
-            always(Fixed(1)),           // resource_type
-            always(Text),               // resource_name
-            since(1, Fixed(1)),         // pattern_type
-            always(Structs(&[           // acls
-                always(Text),           // principal
-                always(Text),           // host
-                always(Fixed(1)),       // operation
-                always(Fixed(1)),       // permission_type
+    ] },
+    Response { key: 20, is_guarded: false, fields: &[ // DeleteTopics
+        since(1, "throttle_time_ms", Fixed(4)),
+        always("responses", Structs(&[
+            always("topic", Text),
+            since(6, "topic_id", Fixed(16)),
+            always("error_code", Fixed(2)),
+            since(5, "error_message", Text),
+        ])),
+    ] },
+    Response { key: 21, is_guarded: false, fields: &[ // DeleteRecords
+        always("throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("low_watermark", Fixed(8)),
+                always("error_code", Fixed(2)),
             ])),
         ])),
-    ]),
-    (32, &[                             // DescribeConfigs
-        always(Fixed(4)),               // throttle_time_ms
-        always(Structs(&[               // results
-            always(Fixed(2)),           // error_code
-            always(Text),               // error_message
-            always(Fixed(1)),           // resource_type
-            always(Text),               // resource_name
-            always(Structs(&[           // configs
-                always(Text),           // name
-                always(Text),           // value
-                always(Fixed(1)),       // read_only
-                until(0, Fixed(1)),     // is_default
-                since(1, Fixed(1)),     // config_source
-                always(Fixed(1)),       // is_sensitive
-                since(1, Structs(&[     // synonyms
-                    always(Text),       // name
-                    always(Text),       // value
-                    always(Fixed(1)),   // source
+    ] },
+    Response { key: 22, is_guarded: false, fields: &[ // InitProducerId
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("producer_id", Fixed(8)),
+        always("producer_epoch", Fixed(2)),
+        since(6, "ongoing_txn_producer_id", Fixed(8)),
+        since(6, "ongoing_txn_producer_epoch", Fixed(2)),
+    ] },
+    Response { key: 23, is_guarded: true, fields: &[ // OffsetForLeaderEpoch
+        since(2, "throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("error_code", Fixed(2)),
+                always("partition", Fixed(4)),
+                since(1, "leader_epoch", Fixed(4)),
+                always("end_offset", Fixed(8)),
+            ])),
+        ])),
+    ] },
+    Response { key: 24, is_guarded: false, fields: &[ // AddPartitionsToTxn
+        always("throttle_time_ms", Fixed(4)),
+        since(4, "error_code", Fixed(2)),
+        since(4, "results_by_transaction", Structs(&[
+            always("transactional_id", Text),
+            always("topic_results", Structs(&[
+                always("topic", Text),
+                always("results_by_partition", Structs(&[
+                    always("partition_index", Fixed(4)),
+                    always("partition_error_code", Fixed(2)),
                 ])),
-                since(3, Fixed(1)),     // config_type
-                since(3, Text),         // documentation
             ])),
         ])),
-    ]),
-    (35, &[                             // DescribeLogDirs
-        always(Fixed(4)),               // throttle_time_ms
-        since(3, Fixed(2)),             // error_code
-        always(Structs(&[               // results
-            always(Fixed(2)),           // error_code
-            always(Text),               // log_dir
-            always(Structs(&[           // topics
-                always(Text),           // name
-                always(Structs(&[       // partitions
-                    always(Fixed(4)),   // partition_index
-                    always(Fixed(8)),   // partition_size
-                    always(Fixed(8)),   // offset_lag
-                    always(Fixed(1)),   // is_future_key
+        until(3, "results_by_topic_v3_and_below", Structs(&[
+            always("topic", Text),
+            always("results_by_partition", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("partition_error_code", Fixed(2)),
+            ])),
+        ])),
+    ] },
+    Response { key: 25, is_guarded: false, fields: &[ // AddOffsetsToTxn
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+    ] },
+    Response { key: 26, is_guarded: false, fields: &[ // EndTxn
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        since(5, "producer_id", Fixed(8)),
+        since(5, "producer_epoch", Fixed(2)),
+    ] },
+    Response { key: 27, is_guarded: false, fields: &[ // WriteTxnMarkers
+        always("markers", Structs(&[
+            always("producer_id", Fixed(8)),
+            always("topics", Structs(&[
+                always("topic", Text),
+                always("partitions", Structs(&[
+                    always("partition_index", Fixed(4)),
+                    always("error_code", Fixed(2)),
                 ])),
             ])),
-            since(4, Fixed(8)),         // total_bytes
-            since(4, Fixed(8)),         // usable_bytes
-            since(5, Fixed(1)),         // is_cordoned
         ])),
-    ]),
-    (36, &[                             // SaslAuthenticate
-        always(Fixed(2)),               // error_code
-        always(Text),                   // error_message
-        always(Blob),                   // auth_bytes
-        since(1, Fixed(8)),             // session_lifetime_ms
-    ]),
-    (48, &[                             // DescribeClientQuotas
-        always(Fixed(4)),               // throttle_time_ms
-        always(Fixed(2)),               // error_code
-        always(Text),                   // error_message
-        always(Structs(&[               // entries
-            always(Structs(&[           // entity
-                always(Text),           // entity_type
-                always(Text),           // entity_name
-            ])),
-            always(Structs(&[           // values
-                always(Text),           // key
-                always(Fixed(8)),       // value
+    ] },
+    Response { key: 28, is_guarded: false, fields: &[ // TxnOffsetCommit
+        always("throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            until(5, "topic", Text),
+            since(6, "topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
             ])),
         ])),
-    ]),
-    (50, &[                             // DescribeUserScramCredentials
-        always(Fixed(4)),               // throttle_time_ms
-        always(Fixed(2)),               // error_code
-        always(Text),                   // error_message
-        always(Structs(&[               // results
-            always(Text),               // user
-            always(Fixed(2)),           // error_code
-            always(Text),               // error_message
-            always(Structs(&[           // credential_infos
-                always(Fixed(1)),       // mechanism
-                always(Fixed(4)),       // iterations
+    ] },
+    Response { key: 29, is_guarded: true, fields: &[ // DescribeAcls
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("resources", Structs(&[
+            always("resource_type", Fixed(1)),
+            always("resource_name", Text),
+            since(1, "pattern_type", Fixed(1)),
+            always("acls", Structs(&[
+                always("principal", Text),
+                always("host", Text),
+                always("operation", Fixed(1)),
+                always("permission_type", Fixed(1)),
             ])),
         ])),
-    ]),
-    (74, &[                             // ListConfigResources
-        always(Fixed(4)),               // throttle_time_ms
-        always(Fixed(2)),               // error_code
-        always(Structs(&[               // config_resources
-            always(Text),               // resource_name
-            since(1, Fixed(1)),         // resource_type
+    ] },
+    Response { key: 30, is_guarded: false, fields: &[ // CreateAcls
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
         ])),
-    ]),
-    (90, &[                             // DescribeShareGroupOffsets
-        always(Fixed(4)),               // throttle_time_ms
-        always(Structs(&[               // groups
-            always(Text),               // group_id
-            always(Structs(&[           // topics
-                always(Text),           // topic_name
-                always(Fixed(16)),      // topic_id
-                always(Structs(&[       // partitions
-                    always(Fixed(4)),   // partition_index
-                    always(Fixed(8)),   // start_offset
-                    always(Fixed(4)),   // leader_epoch
-                    since(1, Fixed(8)), // lag
-                    always(Fixed(2)),   // error_code
-                    always(Text),       // error_message
+    ] },
+    Response { key: 31, is_guarded: false, fields: &[ // DeleteAcls
+        always("throttle_time_ms", Fixed(4)),
+        always("filter_results", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("matching_acls", Structs(&[
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+                always("resource_type", Fixed(1)),
+                always("resource_name", Text),
+                since(1, "pattern_type", Fixed(1)),
+                always("principal", Text),
+                always("host", Text),
+                always("operation", Fixed(1)),
+                always("permission_type", Fixed(1)),
+            ])),
+        ])),
+    ] },
+    Response { key: 32, is_guarded: true, fields: &[ // DescribeConfigs
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("resource_type", Fixed(1)),
+            always("resource_name", Text),
+            always("configs", Structs(&[
+                always("name", Text),
+                always("value", Text),
+                always("read_only", Fixed(1)),
+                until(0, "is_default", Fixed(1)),
+                since(1, "config_source", Fixed(1)),
+                always("is_sensitive", Fixed(1)),
+                since(1, "synonyms", Structs(&[
+                    always("name", Text),
+                    always("value", Text),
+                    always("source", Fixed(1)),
+                ])),
+                since(3, "config_type", Fixed(1)),
+                since(3, "documentation", Text),
+            ])),
+        ])),
+    ] },
+    Response { key: 33, is_guarded: false, fields: &[ // AlterConfigs
+        always("throttle_time_ms", Fixed(4)),
+        always("responses", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("resource_type", Fixed(1)),
+            always("resource_name", Text),
+        ])),
+    ] },
+    Response { key: 34, is_guarded: false, fields: &[ // AlterReplicaLogDirs
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+            ])),
+        ])),
+    ] },
+    Response { key: 35, is_guarded: true, fields: &[ // DescribeLogDirs
+        always("throttle_time_ms", Fixed(4)),
+        since(3, "error_code", Fixed(2)),
+        always("results", Structs(&[
+            always("error_code", Fixed(2)),
+            always("log_dir", Text),
+            always("topics", Structs(&[
+                always("topic", Text),
+                always("partitions", Structs(&[
+                    always("partition_index", Fixed(4)),
+                    always("partition_size", Fixed(8)),
+                    always("offset_lag", Fixed(8)),
+                    always("is_future_key", Fixed(1)),
                 ])),
             ])),
-            always(Fixed(2)),           // error_code
-            always(Text),               // error_message
+            since(4, "total_bytes", Fixed(8)),
+            since(4, "usable_bytes", Fixed(8)),
+            since(5, "is_cordoned", Fixed(1)),
         ])),
-    ]),
+    ] },
+    Response { key: 36, is_guarded: true, fields: &[ // SaslAuthenticate
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("auth_bytes", Blob),
+        since(1, "session_lifetime_ms", Fixed(8)),
+    ] },
+    Response { key: 37, is_guarded: false, fields: &[ // CreatePartitions
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("topic", Text),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+        ])),
+    ] },
+    Response { key: 38, is_guarded: false, fields: &[ // CreateDelegationToken
+        always("error_code", Fixed(2)),
+        always("principal_type", Text),
+        always("principal_name", Text),
+        since(3, "token_requester_principal_type", Text),
+        since(3, "token_requester_principal_name", Text),
+        always("issue_timestamp_ms", Fixed(8)),
+        always("expiry_timestamp_ms", Fixed(8)),
+        always("max_timestamp_ms", Fixed(8)),
+        always("token_id", Text),
+        always("hmac", Blob),
+        always("throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 39, is_guarded: false, fields: &[ // RenewDelegationToken
+        always("error_code", Fixed(2)),
+        always("expiry_timestamp_ms", Fixed(8)),
+        always("throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 40, is_guarded: false, fields: &[ // ExpireDelegationToken
+        always("error_code", Fixed(2)),
+        always("expiry_timestamp_ms", Fixed(8)),
+        always("throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 41, is_guarded: false, fields: &[ // DescribeDelegationToken
+        always("error_code", Fixed(2)),
+        always("tokens", Structs(&[
+            always("principal_type", Text),
+            always("principal_name", Text),
+            since(3, "token_requester_principal_type", Text),
+            since(3, "token_requester_principal_name", Text),
+            always("issue_timestamp", Fixed(8)),
+            always("expiry_timestamp", Fixed(8)),
+            always("max_timestamp", Fixed(8)),
+            always("token_id", Text),
+            always("hmac", Blob),
+            always("renewers", Structs(&[
+                always("principal_type", Text),
+                always("principal_name", Text),
+            ])),
+        ])),
+        always("throttle_time_ms", Fixed(4)),
+    ] },
+    Response { key: 42, is_guarded: false, fields: &[ // DeleteGroups
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("group_id", Text),
+            always("error_code", Fixed(2)),
+            since(3, "error_message", Text),
+        ])),
+    ] },
+    Response { key: 43, is_guarded: false, fields: &[ // ElectLeaders
+        always("throttle_time_ms", Fixed(4)),
+        since(1, "error_code", Fixed(2)),
+        always("replica_election_results", Structs(&[
+            always("topic", Text),
+            always("partition_result", Structs(&[
+                always("partition_id", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+            ])),
+        ])),
+    ] },
+    Response { key: 44, is_guarded: false, fields: &[ // IncrementalAlterConfigs
+        always("throttle_time_ms", Fixed(4)),
+        always("responses", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("resource_type", Fixed(1)),
+            always("resource_name", Text),
+        ])),
+    ] },
+    Response { key: 45, is_guarded: false, fields: &[ // AlterPartitionReassignments
+        always("throttle_time_ms", Fixed(4)),
+        since(1, "allow_replication_factor_change", Fixed(1)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("responses", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+            ])),
+        ])),
+    ] },
+    Response { key: 46, is_guarded: false, fields: &[ // ListPartitionReassignments
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("replicas", List(&Fixed(4))),
+                always("adding_replicas", List(&Fixed(4))),
+                always("removing_replicas", List(&Fixed(4))),
+            ])),
+        ])),
+    ] },
+    Response { key: 47, is_guarded: false, fields: &[ // OffsetDelete
+        always("error_code", Fixed(2)),
+        always("throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+            ])),
+        ])),
+    ] },
+    Response { key: 48, is_guarded: true, fields: &[ // DescribeClientQuotas
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("entries", Structs(&[
+            always("entity", Structs(&[
+                always("entity_type", Text),
+                always("entity_name", Text),
+            ])),
+            always("values", Structs(&[
+                always("key", Text),
+                always("value", Fixed(8)),
+            ])),
+        ])),
+    ] },
+    Response { key: 49, is_guarded: false, fields: &[ // AlterClientQuotas
+        always("throttle_time_ms", Fixed(4)),
+        always("entries", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("entity", Structs(&[
+                always("entity_type", Text),
+                always("entity_name", Text),
+            ])),
+        ])),
+    ] },
+    Response { key: 50, is_guarded: true, fields: &[ // DescribeUserScramCredentials
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("results", Structs(&[
+            always("user", Text),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("credential_infos", Structs(&[
+                always("mechanism", Fixed(1)),
+                always("iterations", Fixed(4)),
+            ])),
+        ])),
+    ] },
+    Response { key: 51, is_guarded: false, fields: &[ // AlterUserScramCredentials
+        always("throttle_time_ms", Fixed(4)),
+        always("results", Structs(&[
+            always("user", Text),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+        ])),
+    ] },
+    Response { key: 55, is_guarded: false, fields: &[ // DescribeQuorum
+        always("error_code", Fixed(2)),
+        since(2, "error_message", Text),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                since(2, "error_message", Text),
+                always("leader_id", Fixed(4)),
+                always("leader_epoch", Fixed(4)),
+                always("high_watermark", Fixed(8)),
+                always("current_voters", Structs(&[
+                    always("replica_id", Fixed(4)),
+                    since(2, "replica_directory_id", Fixed(16)),
+                    always("log_end_offset", Fixed(8)),
+                    since(1, "last_fetch_timestamp", Fixed(8)),
+                    since(1, "last_caught_up_timestamp", Fixed(8)),
+                ])),
+                always("observers", Structs(&[
+                    always("replica_id", Fixed(4)),
+                    since(2, "replica_directory_id", Fixed(16)),
+                    always("log_end_offset", Fixed(8)),
+                    since(1, "last_fetch_timestamp", Fixed(8)),
+                    since(1, "last_caught_up_timestamp", Fixed(8)),
+                ])),
+            ])),
+        ])),
+        since(2, "nodes", Structs(&[
+            always("node_id", Fixed(4)),
+            always("listeners", Structs(&[
+                always("name", Text),
+                always("host", Text),
+                always("port", Fixed(2)),
+            ])),
+        ])),
+    ] },
+    Response { key: 57, is_guarded: false, fields: &[ // UpdateFeatures
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        until(1, "results", Structs(&[
+            always("feature", Text),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+        ])),
+    ] },
+    Response { key: 60, is_guarded: false, fields: &[ // DescribeCluster
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        since(1, "endpoint_type", Fixed(1)),
+        always("cluster_id", Text),
+        always("controller_id", Fixed(4)),
+        always("brokers", Structs(&[
+            always("broker_id", Fixed(4)),
+            always("host", Text),
+            always("port", Fixed(4)),
+            always("rack", Text),
+            since(2, "is_fenced", Fixed(1)),
+        ])),
+        always("cluster_authorized_operations", Fixed(4)),
+    ] },
+    Response { key: 61, is_guarded: false, fields: &[ // DescribeProducers
+        always("throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("topic", Text),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+                always("active_producers", Structs(&[
+                    always("producer_id", Fixed(8)),
+                    always("producer_epoch", Fixed(4)),
+                    always("last_sequence", Fixed(4)),
+                    always("last_timestamp", Fixed(8)),
+                    always("coordinator_epoch", Fixed(4)),
+                    always("current_txn_start_offset", Fixed(8)),
+                ])),
+            ])),
+        ])),
+    ] },
+    Response { key: 64, is_guarded: false, fields: &[ // UnregisterBroker
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+    ] },
+    Response { key: 65, is_guarded: false, fields: &[ // DescribeTransactions
+        always("throttle_time_ms", Fixed(4)),
+        always("transaction_states", Structs(&[
+            always("error_code", Fixed(2)),
+            always("transactional_id", Text),
+            always("transaction_state", Text),
+            always("transaction_timeout_ms", Fixed(4)),
+            always("transaction_start_time_ms", Fixed(8)),
+            always("producer_id", Fixed(8)),
+            always("producer_epoch", Fixed(2)),
+            always("topics", Structs(&[
+                always("topic", Text),
+                always("partitions", List(&Fixed(4))),
+            ])),
+        ])),
+    ] },
+    Response { key: 66, is_guarded: false, fields: &[ // ListTransactions
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("unknown_state_filters", List(&Text)),
+        always("transaction_states", Structs(&[
+            always("transactional_id", Text),
+            always("producer_id", Fixed(8)),
+            always("transaction_state", Text),
+        ])),
+    ] },
+    Response { key: 68, is_guarded: false, fields: &[ // ConsumerGroupHeartbeat
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("member_id", Text),
+        always("member_epoch", Fixed(4)),
+        always("heartbeat_interval_ms", Fixed(4)),
+        always("assignment", Optional(&[
+            always("topic_partitions", Structs(&[
+                always("topic_id", Fixed(16)),
+                always("partitions", List(&Fixed(4))),
+            ])),
+        ])),
+    ] },
+    Response { key: 69, is_guarded: false, fields: &[ // ConsumerGroupDescribe
+        always("throttle_time_ms", Fixed(4)),
+        always("groups", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("group_id", Text),
+            always("group_state", Text),
+            always("group_epoch", Fixed(4)),
+            always("assignment_epoch", Fixed(4)),
+            always("assignor_name", Text),
+            always("members", Structs(&[
+                always("member_id", Text),
+                always("instance_id", Text),
+                always("rack_id", Text),
+                always("member_epoch", Fixed(4)),
+                always("client_id", Text),
+                always("client_host", Text),
+                always("topic", List(&Text)),
+                always("subscribed_topic_regex", Text),
+                always("topic_partitions", Structs(&[
+                    always("topic_id", Fixed(16)),
+                    always("topic", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("assignment", Tags),
+                always("topic_partitions", Structs(&[
+                    always("topic_id", Fixed(16)),
+                    always("topic", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("target_assignment", Tags),
+                since(1, "member_type", Fixed(1)),
+            ])),
+            always("authorized_operations", Fixed(4)),
+        ])),
+    ] },
+    Response { key: 71, is_guarded: false, fields: &[ // GetTelemetrySubscriptions
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("client_instance_id", Fixed(16)),
+        always("subscription_id", Fixed(4)),
+        always("accepted_compression_types", List(&Fixed(1))),
+        always("push_interval_ms", Fixed(4)),
+        always("telemetry_max_bytes", Fixed(4)),
+        always("delta_temporality", Fixed(1)),
+        always("requested_metrics", List(&Text)),
+    ] },
+    Response { key: 72, is_guarded: false, fields: &[ // PushTelemetry
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+    ] },
+    Response { key: 74, is_guarded: true, fields: &[ // ListConfigResources
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("config_resources", Structs(&[
+            always("resource_name", Text),
+            since(1, "resource_type", Fixed(1)),
+        ])),
+    ] },
+    Response { key: 75, is_guarded: false, fields: &[ // DescribeTopicPartitions
+        always("throttle_time_ms", Fixed(4)),
+        always("topics", Structs(&[
+            always("error_code", Fixed(2)),
+            always("topic", Text),
+            always("topic_id", Fixed(16)),
+            always("is_internal", Fixed(1)),
+            always("partitions", Structs(&[
+                always("error_code", Fixed(2)),
+                always("partition_index", Fixed(4)),
+                always("leader_id", Fixed(4)),
+                always("leader_epoch", Fixed(4)),
+                always("replica_nodes", List(&Fixed(4))),
+                always("isr_nodes", List(&Fixed(4))),
+                always("eligible_leader_replicas", List(&Fixed(4))),
+                always("last_known_elr", List(&Fixed(4))),
+                always("offline_replicas", List(&Fixed(4))),
+            ])),
+            always("topic_authorized_operations", Fixed(4)),
+        ])),
+        always("next_cursor", Optional(&[
+            always("topic", Text),
+            always("partition_index", Fixed(4)),
+        ])),
+    ] },
+    Response { key: 76, is_guarded: false, fields: &[ // ShareGroupHeartbeat
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("member_id", Text),
+        always("member_epoch", Fixed(4)),
+        always("heartbeat_interval_ms", Fixed(4)),
+        always("assignment", Optional(&[
+            always("topic_partitions", Structs(&[
+                always("topic_id", Fixed(16)),
+                always("partitions", List(&Fixed(4))),
+            ])),
+        ])),
+    ] },
+    Response { key: 77, is_guarded: false, fields: &[ // ShareGroupDescribe
+        always("throttle_time_ms", Fixed(4)),
+        always("groups", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("group_id", Text),
+            always("group_state", Text),
+            always("group_epoch", Fixed(4)),
+            always("assignment_epoch", Fixed(4)),
+            always("assignor_name", Text),
+            always("members", Structs(&[
+                always("member_id", Text),
+                always("rack_id", Text),
+                always("member_epoch", Fixed(4)),
+                always("client_id", Text),
+                always("client_host", Text),
+                always("topic", List(&Text)),
+                always("topic_partitions", Structs(&[
+                    always("topic_id", Fixed(16)),
+                    always("topic", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("assignment", Tags),
+            ])),
+            always("authorized_operations", Fixed(4)),
+        ])),
+    ] },
+    Response { key: 78, is_guarded: false, fields: &[ // ShareFetch
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("acquisition_lock_timeout_ms", Fixed(4)),
+        always("responses", Structs(&[
+            always("topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+                always("acknowledge_error_code", Fixed(2)),
+                always("acknowledge_error_message", Text),
+                always("leader_id", Fixed(4)),
+                always("leader_epoch", Fixed(4)),
+                always("current_leader", Tags),
+                always("records", Blob),
+                always("acquired_records", Structs(&[
+                    always("first_offset", Fixed(8)),
+                    always("last_offset", Fixed(8)),
+                    always("delivery_count", Fixed(2)),
+                ])),
+            ])),
+        ])),
+        always("node_endpoints", Structs(&[
+            always("node_id", Fixed(4)),
+            always("host", Text),
+            always("port", Fixed(4)),
+            always("rack", Text),
+        ])),
+    ] },
+    Response { key: 79, is_guarded: false, fields: &[ // ShareAcknowledge
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        since(2, "acquisition_lock_timeout_ms", Fixed(4)),
+        always("responses", Structs(&[
+            always("topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+                always("leader_id", Fixed(4)),
+                always("leader_epoch", Fixed(4)),
+                always("current_leader", Tags),
+            ])),
+        ])),
+        always("node_endpoints", Structs(&[
+            always("node_id", Fixed(4)),
+            always("host", Text),
+            always("port", Fixed(4)),
+            always("rack", Text),
+        ])),
+    ] },
+    Response { key: 80, is_guarded: false, fields: &[ // AddRaftVoter
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+    ] },
+    Response { key: 81, is_guarded: false, fields: &[ // RemoveRaftVoter
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+    ] },
+    Response { key: 88, is_guarded: false, fields: &[ // StreamsGroupHeartbeat
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("member_id", Text),
+        always("member_epoch", Fixed(4)),
+        always("heartbeat_interval_ms", Fixed(4)),
+        until(0, "acceptable_recovery_lag_legacy", Fixed(4)),
+        always("task_offset_interval_ms", Fixed(4)),
+        since(1, "acceptable_recovery_lag", Fixed(8)),
+        always("status", Structs(&[
+            always("status_code", Fixed(1)),
+            always("status_detail", Text),
+        ])),
+        always("active_tasks", Structs(&[
+            always("subtopology_id", Text),
+            always("partitions", List(&Fixed(4))),
+        ])),
+        always("standby_tasks", Structs(&[
+            always("subtopology_id", Text),
+            always("partitions", List(&Fixed(4))),
+        ])),
+        always("warmup_tasks", Structs(&[
+            always("subtopology_id", Text),
+            always("partitions", List(&Fixed(4))),
+        ])),
+        since(1, "topology_description_required", Fixed(1)),
+        always("endpoint_information_epoch", Fixed(4)),
+        always("partitions_by_user_endpoint", Structs(&[
+            always("host", Text),
+            always("port", Fixed(2)),
+            always("user_endpoint", Tags),
+            always("active_partitions", Structs(&[
+                always("topic", Text),
+                always("partitions", List(&Fixed(4))),
+            ])),
+            always("standby_partitions", Structs(&[
+                always("topic", Text),
+                always("partitions", List(&Fixed(4))),
+            ])),
+        ])),
+    ] },
+    Response { key: 89, is_guarded: false, fields: &[ // StreamsGroupDescribe
+        always("throttle_time_ms", Fixed(4)),
+        always("groups", Structs(&[
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+            always("group_id", Text),
+            always("group_state", Text),
+            always("group_epoch", Fixed(4)),
+            always("assignment_epoch", Fixed(4)),
+            always("topology", Optional(&[
+                always("epoch", Fixed(4)),
+                always("subtopologies", Structs(&[
+                    always("subtopology_id", Text),
+                    always("topic", List(&Text)),
+                    always("topic", List(&Text)),
+                    always("state_changelog_topics", Structs(&[
+                        always("topic", Text),
+                        always("partitions", Fixed(4)),
+                        always("replication_factor", Fixed(2)),
+                        always("topic_configs", Structs(&[
+                            always("key", Text),
+                            always("value", Text),
+                        ])),
+                    ])),
+                    always("repartition_source_topics", Structs(&[
+                        always("topic", Text),
+                        always("partitions", Fixed(4)),
+                        always("replication_factor", Fixed(2)),
+                        always("topic_configs", Structs(&[
+                            always("key", Text),
+                            always("value", Text),
+                        ])),
+                    ])),
+                ])),
+            ])),
+            always("members", Structs(&[
+                always("member_id", Text),
+                always("member_epoch", Fixed(4)),
+                always("instance_id", Text),
+                always("rack_id", Text),
+                always("client_id", Text),
+                always("client_host", Text),
+                always("topology_epoch", Fixed(4)),
+                always("process_id", Text),
+                always("user_endpoint", Optional(&[
+                    always("host", Text),
+                    always("port", Fixed(2)),
+                ])),
+                always("client_tags", Structs(&[
+                    always("key", Text),
+                    always("value", Text),
+                ])),
+                always("task_offsets", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partition", Fixed(4)),
+                    always("offset", Fixed(8)),
+                ])),
+                always("task_end_offsets", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partition", Fixed(4)),
+                    always("offset", Fixed(8)),
+                ])),
+                always("active_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("standby_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("warmup_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("assignment", Tags),
+                always("active_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("standby_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("warmup_tasks", Structs(&[
+                    always("subtopology_id", Text),
+                    always("partitions", List(&Fixed(4))),
+                ])),
+                always("target_assignment", Tags),
+                always("is_classic", Fixed(1)),
+            ])),
+            always("authorized_operations", Fixed(4)),
+            since(1, "topology_description", Optional(&[
+                always("subtopologies", Structs(&[
+                    always("subtopology_id", Text),
+                    always("nodes", Structs(&[
+                        always("name", Text),
+                        always("node_type", Fixed(1)),
+                        always("topic", List(&Text)),
+                        always("topic", Text),
+                        always("stores", List(&Text)),
+                        always("successors", List(&Text)),
+                    ])),
+                ])),
+                always("global_stores", Structs(&[
+                    always("name", Text),
+                    always("node_type", Fixed(1)),
+                    always("topic", List(&Text)),
+                    always("topic", Text),
+                    always("stores", List(&Text)),
+                    always("successors", List(&Text)),
+                    always("source", Tags),
+                    always("name", Text),
+                    always("node_type", Fixed(1)),
+                    always("topic", List(&Text)),
+                    always("topic", Text),
+                    always("stores", List(&Text)),
+                    always("successors", List(&Text)),
+                    always("processor", Tags),
+                ])),
+            ])),
+            since(1, "topology_description_status", Fixed(1)),
+            since(1, "assignor_name", Text),
+        ])),
+    ] },
+    Response { key: 90, is_guarded: true, fields: &[ // DescribeShareGroupOffsets
+        always("throttle_time_ms", Fixed(4)),
+        always("groups", Structs(&[
+            always("group_id", Text),
+            always("topics", Structs(&[
+                always("topic", Text),
+                always("topic_id", Fixed(16)),
+                always("partitions", Structs(&[
+                    always("partition_index", Fixed(4)),
+                    always("start_offset", Fixed(8)),
+                    always("leader_epoch", Fixed(4)),
+                    since(1, "lag", Fixed(8)),
+                    always("error_code", Fixed(2)),
+                    always("error_message", Text),
+                ])),
+            ])),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+        ])),
+    ] },
+    Response { key: 91, is_guarded: false, fields: &[ // AlterShareGroupOffsets
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("responses", Structs(&[
+            always("topic", Text),
+            always("topic_id", Fixed(16)),
+            always("partitions", Structs(&[
+                always("partition_index", Fixed(4)),
+                always("error_code", Fixed(2)),
+                always("error_message", Text),
+            ])),
+        ])),
+    ] },
+    Response { key: 92, is_guarded: false, fields: &[ // DeleteShareGroupOffsets
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+        always("responses", Structs(&[
+            always("topic", Text),
+            always("topic_id", Fixed(16)),
+            always("error_code", Fixed(2)),
+            always("error_message", Text),
+        ])),
+    ] },
+    Response { key: 93, is_guarded: false, fields: &[ // StreamsGroupTopologyDescriptionUpdate
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+    ] },
+    Response { key: 94, is_guarded: false, fields: &[ // UnregisterController
+        always("throttle_time_ms", Fixed(4)),
+        always("error_code", Fixed(2)),
+        always("error_message", Text),
+    ] },
 ];
