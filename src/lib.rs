@@ -51,7 +51,8 @@ pub mod testing {
     //! ```
     //!
     //! A test can also [crash](TestBroker::crash) and [restart](TestBroker::restart) the broker,
-    //! [advance its clock](TestBroker::advance_clock) and [make requests fail](TestBroker::inject).
+    //! [advance its clock](TestCluster::advance_clock), [make requests fail](TestCluster::inject),
+    //! and ask for [the requests](TestCluster::requests) and [a report](TestCluster::report).
     //! A [`TestCluster`] has several brokers, which can also be isolated or given other partitions.
     //!
     //! All calls block, and work inside or outside any Tokio runtime, because each broker runs on
@@ -61,9 +62,10 @@ pub mod testing {
 
     #[doc(inline)]
     pub use highwater_testing::{
-        Action, BrokerError, BrokerState, ClientSettings, ClusterBroker, ControlError, ErrorCode,
-        Fault, FaultId, FaultStatus, InvalidFault, TestBroker, TestBrokerBuilder, TestCluster,
-        Timing, Topic,
+        Action, BrokerError, BrokerState, ChaosReport, ClientSettings, ClusterBroker, ControlError,
+        ErrorCode, Fault, FaultId, FaultStatus, Finding, FindingKind, GroupReport, Header,
+        InvalidFault, NewRecord, Record, Report, Request, RequestFilter, RequestedPartition,
+        TestBroker, TestBrokerBuilder, TestCluster, Timing, Topic,
     };
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater_broker::{Broker, CloseError};
 use highwater_config::{BrokerSettings, LoadError, Problem};
 use highwater_env as env;
-use highwater_kafka::faults::Faults;
+use highwater_kafka::intercept::Interception;
 use tokio::runtime::{self, Handle, Runtime};
 
 use super::blueprint::{Topic, create_topics};
@@ -88,7 +88,7 @@ pub struct HostOptions {
     /// The number of async threads; `None` for one per CPU.
     pub worker_threads: Option<usize>,
     pub topics: Vec<Topic>,
-    pub faults: Option<Arc<Faults>>,
+    pub interception: Option<Interception>,
     pub in_memory: Option<InMemoryLink>,
 }
 
@@ -108,7 +108,7 @@ impl Hosted {
         on_thread(move || {
             let runtime =
                 builder.build().map_err(BrokerError::system("start the async runtime"))?;
-            let started = super::start_with_faults(args, options.faults, options.in_memory);
+            let started = super::start_intercepted(args, options.interception, options.in_memory);
             let running = runtime.block_on(started)?;
             let created =
                 runtime.block_on(async { create_topics(running.broker(), options.topics) });

@@ -30,7 +30,7 @@ use highwater_broker::session::SessionFactory;
 use highwater_broker::{Broker, CloseError, OpenBroker};
 use highwater_config::BrokerSettings;
 use highwater_env::{self as env, ByteBudget, Env, Shutdown};
-use highwater_kafka::faults::Faults;
+use highwater_kafka::intercept::Interception;
 use highwater_kafka::network::{self, BindError, Server};
 use highwater_metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
 use highwater_mirror::Mirror;
@@ -148,21 +148,22 @@ pub struct Running {
 ///
 /// Fails if a port cannot be bound, or if the log directories or the metadata log cannot be opened.
 pub async fn start(args: StartArgs) -> Result<Running, StartError> {
-    start_with_faults(args, None, None).await
+    start_intercepted(args, None, None).await
 }
 
-/// Like [`start`]. Only a test broker has `faults`, and only one of a test cluster is `in_memory`.
-async fn start_with_faults(
+/// Like [`start`]. Only a test broker has an `interception`, and only one of a test cluster is
+/// `in_memory`.
+async fn start_intercepted(
     args: StartArgs,
-    faults: Option<Arc<Faults>>,
+    interception: Option<Interception>,
     in_memory: Option<cluster::InMemoryLink>,
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
-        None => start_node(args, faults, None, &mut None).await,
+        None => start_node(args, interception, None, &mut None).await,
         Some(_) => {
             let state = cluster::JoinState::default();
             let network = Network { in_memory, ..Network::default() };
-            Box::pin(cluster::start(args, network, faults, Join::First, state)).await
+            Box::pin(cluster::start(args, network, interception, Join::First, state)).await
         }
     }
 }
@@ -171,14 +172,14 @@ async fn start_with_faults(
 /// port until the logs are open, so that liveness probes keep passing.
 async fn start_node(
     args: StartArgs,
-    faults: Option<Arc<Faults>>,
+    interception: Option<Interception>,
     admitted: Option<(cluster::Admission, cluster::SharedMetadata)>,
     probes: &mut Option<StartupProbes>,
 ) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());
     let shutdown = Shutdown::default();
-    let bound = network::bind(&settings).await?.with_faults(faults);
+    let bound = network::bind(&settings).await?.intercepted_by(interception);
     let http_listen = if probes.is_none() { settings.http_listen.clone() } else { None };
     let mut http = bind_http(http_listen).await?;
     let gateway = bind_http(settings.gateway_listen()).await?;

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use highwater_broker_operations::admin::Admin;
 use highwater_broker_partitions::partition::Partition;
-use highwater_coordinator::groups::GroupShard;
-use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome};
+use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupShard};
+use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome, TransactionShard};
 use highwater_log::tiering::LogOwner;
-use highwater_log::{BatchQuery, Isolation, ReadLimit};
 use highwater_types::{BrokerId, Offset, PartitionIndex};
 
-use crate::{BoxFuture, Broker, GroupLag, OpenTransactions, PartitionLag, SharePartitionLag};
-
-const READ_BYTES: usize = 1 << 20;
+use crate::{
+    BoxFuture, Broker, CONSUMER_OFFSETS, CoordinatorError, GroupLag, OpenTransactions,
+    PartitionLag, Reach, SharePartitionLag, TRANSACTION_STATE,
+};
 
 impl Broker {
     pub fn admin(&self) -> &Admin {
@@ -103,28 +103,29 @@ impl Broker {
         Some(found)
     }
 
-    /// True if a partition that this broker leads has a record from `from` on, other than those of
-    /// aborted transactions. Blocks.
-    pub fn has_records(
+    /// Returns the number of members that have this member id, client id or instance id, and ends
+    /// the session of a single one.
+    pub async fn expire_member(
         &self,
-        topic: &str,
-        index: PartitionIndex,
-        from: Offset,
-    ) -> io::Result<bool> {
-        let Some(partition) = self.find_log(topic, index)? else { return Ok(false) };
-        let view = partition.offsets().view;
-        let limit = ReadLimit { end: view.log_end, bytes_max: READ_BYTES, first_batch_whole: true };
-        let isolation = Isolation::ReadCommitted;
-        let mut from = from.max(view.log_start);
-        while from < view.log_end {
-            let query = BatchQuery { from, offsets_max: i64::from(i32::MAX), limit, isolation };
-            let read = view.read_batches(query).map_err(io::Error::other)?;
-            if read.batches.iter().any(|batch| !batch.is_skipped) {
-                return Ok(true);
-            }
-            from = read.offsets.end.max(from.plus(1));
+        group: &str,
+        member: &str,
+    ) -> Result<usize, CoordinatorError> {
+        let command = GroupCommand::ExpireMember { group: group.into(), member: member.to_owned() };
+        match self.coordinators.group_call(Reach::Local, group, command).await? {
+            GroupReply::ExpireMember(matches) => Ok(matches),
+            other => unreachable!("ExpireMember has the reply {other:?}"),
         }
-        Ok(false)
+    }
+
+    /// The topic and the partition whose leader coordinates a group.
+    pub fn group_shard(&self, group: &str) -> Option<(&'static str, i32)> {
+        let (_, shard) = self.coordinators.locate::<GroupShard>(group)?;
+        Some((CONSUMER_OFFSETS, shard.index.get()))
+    }
+
+    pub fn transaction_shard(&self, transactional_id: &str) -> Option<(&'static str, i32)> {
+        let (_, shard) = self.coordinators.locate::<TransactionShard>(transactional_id)?;
+        Some((TRANSACTION_STATE, shard.index.get()))
     }
 
     /// Returns `None` for a partition without a log. Blocks.

@@ -8,6 +8,7 @@
 
 mod command_line;
 mod completion;
+mod controls;
 mod dev;
 mod entry;
 mod help;

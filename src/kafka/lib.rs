@@ -9,7 +9,7 @@
 //! 4. The handler encodes the response, through `responses` if it can be large, and returns an
 //!    [`Outcome`]. `network` sends the responses of a connection in request order.
 //!
-//! `faults` disturbs requests between steps 1 and 2, in test brokers only.
+//! `intercept` lets a test broker see and disturb requests between steps 1 and 2.
 
 #![deny(unsafe_code)]
 
@@ -17,9 +17,9 @@ mod admission;
 pub mod api_table;
 mod apis;
 pub mod codec;
-pub mod faults;
 pub mod guard;
 mod handler;
+pub mod intercept;
 pub mod network;
 mod removed_versions;
 mod request;

@@ -16,7 +16,7 @@ pub(crate) type Handler = fn(RequestContext) -> HandlerResult;
 pub(crate) type HandlerResult = Result<Outcome, Disconnect>;
 
 /// A request whose header has been parsed and whose body has passed the guard.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
     /// A supported version of the API.
     pub(crate) version: i16,

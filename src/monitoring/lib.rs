@@ -26,7 +26,7 @@ mod storage;
 mod topics;
 mod transactions;
 
-pub use control::{BrokerControl, ControlClient, ControlError, ControlRequest};
+pub use control::{ControlClient, ControlError, ControlRequest};
 #[cfg(feature = "otlp")]
 pub use otlp::{OtlpExport, OtlpSettings};
 pub use server::{BoundGateway, Gateway, StartupProbes};

@@ -1,25 +1,31 @@
 //! The handle of a throwaway single node, which outlives its restarts.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_app::{BrokerError, StartArgs};
 use highwater_broker::Broker;
-use highwater_kafka::faults::{Fault, FaultId, FaultStatus, InvalidFault};
 
 use super::TestBrokerBuilder;
 use super::cluster::{Launch, TestCluster};
 use super::error::ControlError;
 use super::node::{BrokerState, ClusterBroker};
-use super::security::ClientSettings;
 
 /// A throwaway broker. Dropping it stops the broker and removes its data.
 ///
-/// The controls take `&self`, so a test can share the broker between threads.
+/// It is a [`TestCluster`] of one node, and has all its controls. They take `&self`, so a test can
+/// share the broker between threads.
 #[derive(Debug)]
 pub struct TestBroker(pub(super) TestCluster);
+
+impl Deref for TestBroker {
+    type Target = TestCluster;
+
+    fn deref(&self) -> &TestCluster {
+        &self.0
+    }
+}
 
 impl TestBroker {
     /// Starts a broker with the default settings. It accepts requests once this returns.
@@ -37,25 +43,14 @@ impl TestBroker {
     }
 
     /// Starts a broker with exactly these settings and this environment, in directories that the
-    /// caller owns. For Highwater's own tests.
+    /// caller owns. For Highwater's own tests: it keeps no requests, and has an empty report.
     pub fn start_with(args: StartArgs) -> Result<Self, BrokerError> {
-        Launch { args, brokers: None, topics: Vec::new(), directory: None }.start().map(Self)
+        Launch { history: None, ..Launch::of(args) }.start().map(Self)
     }
 
-    /// Returns the value for a client's `bootstrap.servers`. It stays the same across restarts.
-    pub fn bootstrap_servers(&self) -> &str {
-        self.0.bootstrap_servers()
-    }
-
-    /// Returns `bootstrap.servers` and what [`TestBrokerBuilder::tls`] and
-    /// [`TestBrokerBuilder::user`] require of a client.
-    pub fn client_settings(&self) -> &ClientSettings {
-        self.0.client_settings()
-    }
-
-    /// Returns a `--command-config` file with the client settings, if the broker has TLS or users.
-    pub fn command_config(&self) -> Option<PathBuf> {
-        self.0.command_config()
+    /// Like [`start_with`](Self::start_with), with the requests and the report. For the image.
+    pub fn start_recording(args: StartArgs) -> Result<TestCluster, BrokerError> {
+        Launch::of(args).start()
     }
 
     /// Returns the bound addresses of the Kafka listeners, in the order of the settings.
@@ -76,11 +71,6 @@ impl TestBroker {
     /// Returns the URL of the gateway, such as `http://127.0.0.1:40123`, if it is enabled.
     pub fn gateway_url(&self) -> Option<String> {
         self.node().gateway_url().map(str::to_owned)
-    }
-
-    /// Returns the directory that holds the data.
-    pub fn data_dir(&self) -> &Path {
-        self.0.data_dir()
     }
 
     /// True unless the broker is stopped or has crashed.
@@ -118,96 +108,9 @@ impl TestBroker {
         self.control(TestCluster::restart)
     }
 
-    /// Makes the broker's clock jump ahead by `step`; it then keeps running in real time.
-    ///
-    /// When this returns, retention has been applied, and whatever was due to expire within `step`
-    /// has expired: group members, transactions, committed offsets and producer ids. The markers of
-    /// aborted transactions and compaction follow in the background. A period that begins with one
-    /// of these events, such as the offset retention of a group that has just lost its last member,
-    /// begins after the jump. Connections, waiting fetches and injected delays are not affected.
-    ///
-    /// If the broker is not running, the restart does all this. The clock keeps its lead across
-    /// restarts. The lead is capped at a thousand years.
-    pub fn advance_clock(&self, step: Duration) {
-        self.0.advance_clock(step);
-    }
-
-    /// Returns how far the broker's clock is ahead of the real one.
-    pub fn clock_offset(&self) -> Duration {
-        self.0.clock_offset()
-    }
-
-    /// Disturbs the matching requests that arrive from now on, also after a restart. If several
-    /// faults match a request, only the earliest fires.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the fault is invalid, or the broker already holds 1,024 faults.
-    pub fn inject(&self, fault: Fault) -> Result<FaultId, InvalidFault> {
-        self.0.inject(fault)
-    }
-
-    /// Lists the faults in the order of injection, including those that are used up.
-    pub fn faults(&self) -> Vec<FaultStatus> {
-        self.0.faults()
-    }
-
-    /// Returns one fault, unless it has been removed.
-    pub fn fault(&self, id: FaultId) -> Option<FaultStatus> {
-        self.0.fault(id)
-    }
-
-    /// Removes and returns a fault. The requests that it is delaying continue at once.
-    pub fn remove_fault(&self, id: FaultId) -> Option<FaultStatus> {
-        self.0.remove_fault(id)
-    }
-
-    /// Like [`remove_fault`](Self::remove_fault), for all faults.
-    pub fn clear_faults(&self) -> Vec<FaultStatus> {
-        self.0.clear_faults()
-    }
-
-    /// See [`TestCluster::compact`].
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no such topic, or it is not compacted.
-    pub fn compact(&self, topic: &str) -> Result<(), ControlError> {
-        self.0.compact(topic)
-    }
-
-    /// See [`TestCluster::wait_until_stable`].
-    ///
-    /// # Errors
-    ///
-    /// Fails after `timeout`, or if the broker is not running.
-    pub fn wait_until_stable(
-        &self,
-        group: &str,
-        members: usize,
-        timeout: Duration,
-    ) -> Result<(), ControlError> {
-        self.0.wait_until_stable(group, members, timeout)
-    }
-
-    /// See [`TestCluster::wait_until_consumed`].
-    ///
-    /// # Errors
-    ///
-    /// Fails after `timeout`, or if there is no such topic.
-    pub fn wait_until_consumed(
-        &self,
-        group: &str,
-        topic: &str,
-        timeout: Duration,
-    ) -> Result<(), ControlError> {
-        self.0.wait_until_consumed(group, topic, timeout)
-    }
-
-    /// Returns the internals of the running broker, which are not part of the documented API.
-    /// They must be dropped before [`crash`](Self::crash).
+    /// See [`ClusterBroker::internals`].
     pub fn internals(&self) -> Option<Arc<Broker>> {
-        self.node().with_run(|run| Arc::clone(run.broker()))
+        self.node().internals()
     }
 
     fn node(&self) -> &ClusterBroker {

@@ -18,13 +18,30 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("highwater.disk.floor.bytes", "0"),
     ("highwater.durability", "os"),
     ("highwater.log.level", "warn"),
-    ("group.initial.rebalance.delay.ms", "0"),
-    ("group.consumer.assignment.interval.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     // These checks must come due in any clock advance that is long enough to expire something.
     ("offsets.retention.check.interval.ms", "1000"),
     ("transaction.remove.expired.transaction.cleanup.interval.ms", "1000"),
+];
+
+/// Groups rebalance at once, and may have short sessions.
+const QUICK_GROUPS: &[(&str, &str)] = &[
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "1"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.heartbeat.interval.ms", "100"),
+    ("group.consumer.min.heartbeat.interval.ms", "1"),
+    ("group.consumer.min.session.timeout.ms", "1"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.heartbeat.interval.ms", "100"),
+    ("group.share.min.heartbeat.interval.ms", "1"),
+    ("group.share.min.session.timeout.ms", "1"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.heartbeat.interval.ms", "100"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("group.streams.min.heartbeat.interval.ms", "1"),
+    ("group.streams.min.session.timeout.ms", "1"),
 ];
 
 /// The further ones of a cluster.
@@ -53,6 +70,16 @@ pub struct TestBrokerBuilder {
     advertised: Vec<String>,
     /// The data directory that the broker starts with.
     fixture: Option<PathBuf>,
+    chaos_seed: Option<u64>,
+}
+
+/// Returns the defaults that make groups quick, without those whose minimum `is_set`.
+pub fn quick_group_defaults(is_set: impl Fn(&str) -> bool) -> Vec<(&'static str, &'static str)> {
+    let defaults = QUICK_GROUPS.iter().copied().filter(|(key, _)| {
+        let (kind, name) = key["group.".len()..].split_once('.').unwrap_or_default();
+        !is_set(&format!("group.{kind}.min.{name}"))
+    });
+    defaults.collect()
 }
 
 impl TestCluster {
@@ -83,6 +110,14 @@ impl TestBrokerBuilder {
     /// selects Kafka's defaults unless `highwater.defaults` is set.
     pub fn as_version(self, release: &str) -> Self {
         self.set("highwater.advertised.release", release)
+    }
+
+    /// Does now and then what a healthy Kafka cluster does rarely: loses responses, returns
+    /// retriable errors, closes connections, moves leaders and forces rebalances. The same seed
+    /// gives the same requests of a client the same faults, which [`TestCluster::report`] lists.
+    /// Selects Kafka's defaults unless `highwater.defaults` is set.
+    pub fn chaos(self, seed: u64) -> Self {
+        Self { chaos_seed: Some(seed), ..self }
     }
 
     /// Creates a topic at startup.
@@ -173,7 +208,10 @@ impl TestBrokerBuilder {
             BrokerSettings { log_dirs: vec![path.clone()], metadata_log_dir: path, ..settings };
         let args = StartArgs { env: Env::system(), settings };
         let topics = self.blueprint.topics;
-        let cluster = Launch { args, brokers, topics, directory: Some(directory) }.start()?;
+        let chaos_seed = self.chaos_seed;
+        let directory = Some(directory);
+        let cluster =
+            Launch { brokers, topics, directory, chaos_seed, ..Launch::of(args) }.start()?;
         match files {
             Some(files) => cluster.secured(&self.security, files),
             None => Ok(cluster),
@@ -212,10 +250,15 @@ impl TestBrokerBuilder {
     }
 
     fn defaults(&self, brokers: Option<u16>) -> Result<Vec<(&str, &str)>, BrokerError> {
+        let mut defaults = [DEFAULTS, &quick_group_defaults(|key| self.is_set(key))].concat();
+        if self.chaos_seed.is_some() {
+            defaults.push(("highwater.defaults", "kafka"));
+        }
         let Some(brokers) = brokers else {
-            let has_authorizer = self.is_set("authorizer.class.name");
-            let of_fixture = self.fixture.iter().flat_map(|_| fixture::defaults(has_authorizer));
-            return Ok(DEFAULTS.iter().copied().chain(of_fixture).collect());
+            if self.fixture.is_some() {
+                defaults.extend(fixture::defaults(self.is_set("authorizer.class.name")));
+            }
+            return Ok(defaults);
         };
         if self.fixture.is_some() {
             let reason = "only a single node can start from a directory".to_owned();
@@ -232,7 +275,7 @@ impl TestBrokerBuilder {
             let reason = "a test cluster has an etcd and a store of its own, and the ids 1 to N";
             return Err(BrokerError::setting(key, reason.to_owned()));
         }
-        Ok([DEFAULTS, &CLUSTER_DEFAULTS, &InMemoryServices::SETTINGS].concat())
+        Ok([&defaults[..], &CLUSTER_DEFAULTS, &InMemoryServices::SETTINGS].concat())
     }
 
     /// Adds the defaults for the listeners, and for TLS and SASL, whose files are in `directory`.

@@ -36,6 +36,34 @@ pub enum ControlError {
     /// The topic's `cleanup.policy` lacks `compact`.
     #[error("the topic {0:?} is not compacted; set its cleanup.policy to compact")]
     NotCompacted(String),
+    /// No member of the group has this member id, client id or instance id.
+    #[error("the group {group:?} has no member {member:?}")]
+    UnknownMember {
+        /// The id of the group.
+        group: String,
+        /// The id that was given.
+        member: String,
+    },
+    /// Several members of the group have this client id.
+    #[error("several members of the group {group:?} have the id {member:?}; name a member id")]
+    AmbiguousMember {
+        /// The id of the group.
+        group: String,
+        /// The id that was given.
+        member: String,
+    },
+    /// There is no fault with this id, or it has been removed.
+    #[error("there is no fault with id {0}")]
+    UnknownFault(u64),
+    /// A partition has not accepted records, for this reason.
+    #[error("cannot write to {0}: {1}")]
+    Rejected(String, String),
+    /// A partition cannot be read, for this reason. A wait goes on, since its leader may be moving.
+    #[error("cannot read {0}: {1}")]
+    Unreadable(String, String),
+    /// The topic is too large to be returned.
+    #[error("the topic {0:?} has over 64 MiB of records; read it with a consumer")]
+    TooManyRecords(String),
     /// What the control has waited for has not happened.
     #[error("timed out after {timeout:?}: {state}")]
     TimedOut {

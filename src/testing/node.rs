@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use highwater_app::BrokerError;
 use highwater_app::cluster::InMemoryServices;
+use highwater_broker::Broker;
 use highwater_config::BrokerSettings;
 use highwater_env::Env;
-use highwater_kafka::faults::Faults;
 use parking_lot::Mutex;
 
 use super::error::ControlError;
 use super::port::ReservedPorts;
 use super::run::Run;
+use super::tap::Taps;
 
 /// Whether a broker serves requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub enum BrokerState {
 pub struct ClusterBroker {
     state: Mutex<State>,
     env: Env,
-    faults: Arc<Faults>,
+    taps: Taps,
     /// `None` for a single node.
     services: Option<InMemoryServices>,
     /// With the bound ports in place of 0.
@@ -58,19 +59,18 @@ impl ClusterBroker {
     pub(super) fn start(
         env: Env,
         mut settings: BrokerSettings,
-        faults: Faults,
+        taps: Taps,
         services: Option<InMemoryServices>,
     ) -> Result<Self, BrokerError> {
         let ports = ReservedPorts::assign(&mut settings);
-        let faults = Arc::new(faults);
-        let run = Run::start(&env, &settings, &faults, services.as_ref())?;
+        let run = Run::start(&env, &settings, &taps, services.as_ref())?;
         let running = run.running();
         let mut settings = settings.with_bound_ports(running.addresses());
         settings.http_listen = running.http_address().map(|address| address.to_string());
         settings.set_gateway_address(running.gateway_address());
         Ok(Self {
             env,
-            faults,
+            taps,
             services,
             settings,
             id: running.broker().settings.node_id.get(),
@@ -118,6 +118,12 @@ impl ClusterBroker {
         }
     }
 
+    /// Returns the internals of the running broker, which are not part of the documented API. They
+    /// must be dropped before a crash.
+    pub fn internals(&self) -> Option<Arc<Broker>> {
+        self.with_run(|run| Arc::clone(run.broker()))
+    }
+
     /// Returns `None` unless the broker is running. No other control acts on it meanwhile.
     pub(super) fn with_run<T>(&self, work: impl FnOnce(&Run) -> T) -> Option<T> {
         self.state.lock().run.as_ref().filter(|run| !run.is_isolated()).map(work)
@@ -126,7 +132,7 @@ impl ClusterBroker {
     /// Its lease does not end with time, so it would go on serving what needs no other broker.
     pub(super) fn isolate(&self) {
         self.with_run(|run| {
-            self.faults.silence();
+            self.taps.faults.silence();
             run.broker().health.set_offline("the broker", "a test has isolated it");
             run.isolate();
         });
@@ -137,7 +143,7 @@ impl ClusterBroker {
         let mut state = self.state.lock();
         let is_frozen = state.is_frozen;
         let Some(run) = state.run.take_if(|_| !is_frozen) else { return Ok(()) };
-        let ended = self.faults.without_delays(|| end(run));
+        let ended = self.taps.faults.without_delays(|| end(run));
         let http = self.http_address.iter().chain(&self.gateway_address);
         state.reserved = Some(ReservedPorts::bind(self.addresses.iter().chain(http)));
         ended
@@ -151,7 +157,7 @@ impl ClusterBroker {
     /// The broker must be frozen.
     pub(super) fn discard(&self) -> Result<(), BrokerError> {
         let run = self.state.lock().run.take();
-        run.map_or(Ok(()), |run| self.faults.without_delays(|| run.discard()))
+        run.map_or(Ok(()), |run| self.taps.faults.without_delays(|| run.discard()))
     }
 
     /// The broker must be stopped.
@@ -161,7 +167,7 @@ impl ClusterBroker {
             return Err(ControlError::Failed("the brokers are shutting down".to_owned()));
         }
         state.reserved = None;
-        let run = Run::start(&self.env, &self.settings, &self.faults, self.services.as_ref())?;
+        let run = Run::start(&self.env, &self.settings, &self.taps, self.services.as_ref())?;
         state.run = Some(run);
         Ok(())
     }

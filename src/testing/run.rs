@@ -11,7 +11,8 @@ use highwater_app::{BrokerError, HostOptions, Hosted, Running, StartArgs};
 use highwater_broker::{Broker, off_thread};
 use highwater_config::BrokerSettings;
 use highwater_env::{Env, Unsynced};
-use highwater_kafka::faults::Faults;
+
+use crate::tap::Taps;
 
 /// Few enough async threads that hundreds of brokers fit one process.
 const WORKER_THREADS: usize = 2;
@@ -36,7 +37,7 @@ impl Run {
     pub(super) fn start(
         env: &Env,
         settings: &BrokerSettings,
-        faults: &Arc<Faults>,
+        taps: &Taps,
         services: Option<&InMemoryServices>,
     ) -> Result<Self, BrokerError> {
         let (in_use, files_released) = mpsc::channel();
@@ -46,7 +47,7 @@ impl Run {
         let options = HostOptions {
             worker_threads: Some(WORKER_THREADS),
             topics: Vec::new(),
-            faults: Some(Arc::clone(faults)),
+            interception: Some(Arc::new(taps.clone())),
             in_memory: link.clone(),
         };
         Ok(Self { hosted: Hosted::start(args, options)?, link, files_released })

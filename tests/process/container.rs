@@ -104,6 +104,24 @@ fn ready_lines_follow_the_topics_at_any_log_level_and_on_every_start() {
 }
 
 #[test]
+fn a_variable_turns_the_controls_on() {
+    let image = Image::new();
+    let controls = crate::harness::free_address();
+    let mut run = image.command("./run");
+    run.env("HIGHWATER_CONTROL", controls.to_string()).env("KAFKA_CREATE_TOPICS", "a:1:1");
+    let _container = Container::start(&mut run);
+    let control =
+        |request, body| crate::dev::http(&controls.to_string(), request, "host: localhost", body);
+    assert_eq!(
+        control("POST /records", r#"{"topic": "a", "records": [{"value": "kept"}]}"#).0,
+        200
+    );
+    assert_eq!([control("POST /crash", "").0, control("POST /restart", "").0], [200; 2]);
+    assert_eq!(run_command(&["consume", "a", "--broker", &image.address()], ""), "kept\n");
+    assert!(control("GET /requests?api=Fetch", "").1.contains(r#""topics":["a"]"#));
+}
+
+#[test]
 fn probes_succeed_only_while_the_broker_runs() {
     let image = Image::new();
     fs::write(image.path("server.properties"), "node.id=7").unwrap();

@@ -91,7 +91,7 @@ fn is_empty(directory: &TempDir) -> bool {
     directory.path().read_dir().unwrap().next().is_none()
 }
 
-fn http(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
+pub(crate) fn http(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     let length = body.len();
     let head =
@@ -324,6 +324,53 @@ fn the_controls_add_count_and_remove_faults() {
 }
 
 #[test]
+fn a_fault_takes_the_error_names_of_librdkafka() {
+    let dev = Dev::start();
+    for name in ["NOT_LEADER_FOR_PARTITION", "RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION"] {
+        let (_, fault) = dev.control("POST /faults", &json!({ "error": name }).to_string());
+        assert_eq!(fault["error"], "NOT_LEADER_OR_FOLLOWER");
+    }
+}
+
+#[test]
+fn records_pass_as_text_or_base64_into_a_topic_with_configs() {
+    let dev = Dev::spawn(&["--ready-file=-", "--topic=t:2:cleanup.policy=compact,delete"]);
+    let text = json!({"topic": "t", "records": [{"key": "k", "value": "ä", "partition": 1}]});
+    assert_eq!(
+        dev.control("POST /records", &text.to_string()).1,
+        json!([{"partition": 1, "offset": 0}])
+    );
+    assert_eq!(dev.control("POST /wait/records", r#"{"topic": "t"}"#).1[0]["value"], "ä");
+    let record = json!({"key": "aw==", "value": "/w==", "partition": 1});
+    let binary = json!({"topic": "t", "encoding": "base64", "records": [record]});
+    dev.control("POST /records", &binary.to_string());
+    assert_eq!(dev.control("POST /compact", r#"{"topic": "t"}"#).0, 200);
+    assert_eq!(dev.control("POST /wait/records", r#"{"topic": "t"}"#).0, 409);
+    let (_, records) = dev.control("POST /wait/records", r#"{"topic": "t", "encoding": "base64"}"#);
+    assert_eq!((&records[0]["value"], &records[1]), (&json!("/w=="), &Value::Null));
+}
+
+#[test]
+fn a_failed_run_prints_the_report_and_a_strict_one_fails_if_it_skips_records() {
+    let write = r#"echo a | "$0" produce t"#;
+    let read = format!(r#"{write} && "$0" consume t --group g"#);
+    let skip = format!(r#"{write} && "$0" group reset-offsets g --topic t --to-latest --execute"#);
+    let fail = format!("{read} && exit 3");
+    for (option, script, code, expected) in [
+        ("--strict", &read, 0, ""),
+        ("--brokers=1", &skip, 0, ""),
+        ("--strict", &skip, 1, "1 committed without being delivered"),
+        ("--chaos=5", &fail, 3, "chaos with the seed 5"),
+    ] {
+        let arguments = ["--topic=t", option, "--", "sh", "-c", script, binary()];
+        let output = dev_command(&TempDir::new().unwrap(), &arguments).output().unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{script}: {errors}");
+        assert!(errors.contains(expected) && errors.contains("report") == (code != 0), "{errors}");
+    }
+}
+
+#[test]
 fn invalid_control_requests_get_an_explanation() {
     let dev = Dev::start();
     for (request, body, expected) in [
@@ -332,6 +379,15 @@ fn invalid_control_requests_get_an_explanation() {
         ("POST /faults", r#"{"error": "BROKEN"}"#, "a Kafka error code"),
         ("POST /faults", r#"{"error": 6, "delay_ms": 1}"#, "exactly one of"),
         ("POST /faults", r#"{"error": 6, "api": "Publish"}"#, "unknown API"),
+        ("POST /faults", r#"{"error": 27, "api": "JoinGroup", "topic": "t"}"#, "can never fire"),
+        (
+            "POST /records",
+            r#"{"topic": "orders", "records": ["a"]}"#,
+            "a record is not a JSON object",
+        ),
+        ("POST /records", r#"{"topic": "orders", "records": [{"value": 1}]}"#, "expected a string"),
+        ("GET /requests?api=produce", "", "unknown API"),
+        ("GET /requests?client=a", "", "unknown field \"client\""),
         ("POST /clock/advance", r#"{"ms": -1}"#, "0 or more"),
         ("POST /clock/advance", r#"{"ms": 1000000000000000}"#, "1,000 years"),
         ("POST /crash", r#"{"broker": 2}"#, "/brokers/ID/"),
@@ -349,8 +405,8 @@ fn invalid_control_requests_get_an_explanation() {
     }
     assert_eq!(dev.control("GET /status", "").1["running"], true);
     assert_eq!(dev.control("DELETE /faults", "{ }\n").0, 200);
-    assert_eq!(dev.control("POST /crash", &" ".repeat(65_537)).0, 413);
-    let field = "\"(error|delay_ms|disconnect|count|broker|api|topic|times|ms)\": \
+    assert_eq!(dev.control("POST /crash", &" ".repeat((16 << 20) + 1)).0, 413);
+    let field = "\"(error|delay_ms|disconnect|count|hold|broker|api|topic|partition|after|times|ms)\": \
                  (true|null|-?[0-9]{1,21}|\"\\PC{0,9}\")";
     let bodies =
         prop::collection::vec(field, 0..4).prop_map(|fields| format!("{{{}}}", fields.join(",")));

@@ -18,8 +18,9 @@ const BEHIND_SESSION: &[[&str; 2]] = &[
     ["highwater_metadata", "MetadataStore"],
 ];
 
-/// Front-end files that open sessions, and so are given the broker.
+/// Front-end files that are given the broker: to open sessions, or to pass it to a test broker.
 const SESSION_OPENERS: &[&str] = &[
+    "src/kafka/intercept.rs",
     "src/kafka/network/connection.rs",
     "src/kafka/network/dispatch.rs",
     "src/kafka/network/server.rs",

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use highwater_env::{Clock, ManualClock};
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnResponse,
-    DescribeGroupsRequest, DescribeGroupsResponse, EndTxnResponse, FetchResponse, ProduceResponse,
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
+    AddPartitionsToTxnResponse, DescribeGroupsRequest, DescribeGroupsResponse, EndTxnResponse,
+    FetchResponse, ProduceResponse,
 };
 
 use crate::broker::TestBroker;
@@ -165,6 +166,12 @@ async fn a_connection_that_goes_silent_after_announcing_offsets_is_closed_early(
         assert_eq!(added.error_code, 0);
     }
     assert!(ping(&mut session.peer).await);
+    let in_background = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(producer.transactional_id.clone())
+        .with_v3_and_below_producer_id(producer.id.into())
+        .with_v3_and_below_producer_epoch(producer.epoch);
+    let _: AddPartitionsToTxnResponse =
+        call(&mut stuck, ADD_PARTITIONS_TO_TXN, 3, &in_background).await;
 
     let mut other = Peer::connect(session.broker.address).await;
     assert_expires_after(&clock, 15_000, async || {

@@ -2,8 +2,7 @@
 //! every version.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater_kafka::api_table::{APIS, Api, Body};
-use highwater_kafka::guard;
+use highwater_kafka::api_table::{APIS, Api};
 use highwater_kafka::guard::{Field, Kind};
 
 /// One tagged field, 99, of two bytes.
@@ -11,10 +10,7 @@ const UNKNOWN_TAG: &[u8] = &[1, 99, 2, 7, 7];
 
 /// The layout of an API's requests.
 pub(crate) fn layout(api: &Api) -> &'static [Field] {
-    match api.body {
-        Body::Guarded(fields) => fields,
-        Body::OwnReader => guard::PRODUCE,
-    }
+    api.request_layout()
 }
 
 /// Every supported pair of API and version.

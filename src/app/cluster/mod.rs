@@ -16,7 +16,7 @@ use highwater_broker::peers::PeerListener;
 use highwater_broker::{Broker, Joining, OpenBroker, off_thread};
 use highwater_config::{BrokerSettings, Durability};
 use highwater_env::{Env, Mistake, Unsynced};
-use highwater_kafka::faults::Faults;
+use highwater_kafka::intercept::Interception;
 use highwater_metadata::Image;
 use highwater_metadata::etcd::{Candidacy, Deposed, Incarnation, Member, NodeChoice};
 use highwater_metadata::shared_log::{LastApplied, SharedLog};
@@ -88,7 +88,7 @@ pub async fn join(
 pub(super) async fn start(
     StartArgs { env, settings }: StartArgs,
     network: Network,
-    faults: Option<Arc<Faults>>,
+    interception: Option<Interception>,
     join: Join,
     state: JoinState,
 ) -> Result<Running, StartError> {
@@ -109,7 +109,7 @@ pub(super) async fn start(
             let clock = Arc::clone(&starting.env.clock);
             probes = bound.map(|bound| bound.serve_startup(&starting.settings, clock));
         }
-        let error = match starting.try_to_join(&mut probes, faults.clone()).await {
+        let error = match starting.try_to_join(&mut probes, interception.clone()).await {
             Ok(running) => return Ok(running),
             Err(Failure::Final(error)) => return Err(error),
             Err(Failure::DamagedMetadata(_)) if metadata_retries.next().is_some() => continue,
@@ -192,7 +192,7 @@ impl Starting {
     async fn try_to_join(
         &mut self,
         probes: &mut Option<StartupProbes>,
-        faults: Option<Arc<Faults>>,
+        interception: Option<Interception>,
     ) -> Result<Running, Failure> {
         let mut this = self.clone();
         let (prepared, this) = off_thread(move || (this.prepare(), this)).await;
@@ -206,7 +206,9 @@ impl Starting {
         let started = async {
             let (settings, admitted) = off_thread(move || this.admit(prepared, held)).await?;
             let args = StartArgs { env: self.env.clone(), settings };
-            super::start_node(args, faults, Some(admitted), probes).await.map_err(Failure::Final)
+            super::start_node(args, interception, Some(admitted), probes)
+                .await
+                .map_err(Failure::Final)
         };
         let failure = match started.await {
             Ok(running) => {

@@ -21,6 +21,8 @@ Examples:
   highwater dev --topic orders:6 -- pytest
   # run a test suite against three brokers
   highwater dev --brokers 3 -- pytest
+  # find out whether an application loses or repeats records
+  highwater dev --chaos 1 --strict -- pytest
   # run a broker on Kafka's usual port until Ctrl-C
   highwater dev --listen 127.0.0.1:9092
   # run a test suite against SASL_SSL
@@ -39,8 +41,8 @@ pub(crate) struct DevArguments {
     /// Add a broker with these advertised listeners, bound to all addresses; may be repeated
     #[arg(long, value_name = "NAME://HOST:PORT,...", conflicts_with_all = ["listen", "brokers"])]
     advertise: Vec<String>,
-    /// Create a topic; may be repeated
-    #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
+    /// Create a topic, with any configs; may be repeated
+    #[arg(long = "topic", value_name = "NAME[:PARTITIONS][:KEY=VALUE]...", value_parser = parse_topic)]
     topics: Vec<Topic>,
     /// Start with a temporary copy of the data directory of a stopped node, or with the content of
     /// an archive of `highwater backup`
@@ -50,6 +52,13 @@ pub(crate) struct DevArguments {
     /// defaults
     #[arg(long, value_name = "RELEASE")]
     as_version: Option<String>,
+    /// Lose responses, return retriable errors, close connections, move leaders and force
+    /// rebalances, as this seed decides, and use Kafka's defaults
+    #[arg(long, value_name = "SEED")]
+    chaos: Option<u64>,
+    /// Exit with 1 if a group has skipped acknowledged records
+    #[arg(long)]
+    pub(super) strict: bool,
     /// Serve TLS with generated certificates
     #[arg(long)]
     tls: bool,
@@ -111,6 +120,9 @@ impl DevArguments {
         if let Some(release) = &self.as_version {
             builder = builder.as_version(release);
         }
+        if let Some(seed) = self.chaos {
+            builder = builder.chaos(seed);
+        }
         if let Some(address) = &self.http {
             builder = builder.set("highwater.http.listen", address);
         }
@@ -132,11 +144,18 @@ fn parse_user(text: &str) -> Result<(String, Secret), Infallible> {
 fn parse_topic(text: &str) -> Result<Topic, String> {
     /// Stands for `num.partitions`.
     const DEFAULT_PARTITIONS: i32 = -1;
-    let Some((name, partitions)) = text.split_once(':') else {
-        return Ok(Topic::new(text, DEFAULT_PARTITIONS));
+    let mut parts = text.split(':').peekable();
+    let name = parts.next().unwrap_or_default();
+    let mut topic = match parts.next_if(|part| !part.contains('=')).map(str::parse) {
+        None => Topic::new(name, DEFAULT_PARTITIONS),
+        Some(Ok(partitions @ 1..)) => Topic::new(name, partitions),
+        Some(_) => {
+            return Err("expected a name and a positive partition count, such as orders:6".into());
+        }
     };
-    match partitions.parse() {
-        Ok(partitions @ 1..) => Ok(Topic::new(name, partitions)),
-        _ => Err("expected a name and a positive partition count, such as orders:6".to_owned()),
+    for config in parts {
+        let (key, value) = parse_key_value(config)?;
+        topic = topic.set(&key, value);
     }
+    Ok(topic)
 }

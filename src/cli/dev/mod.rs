@@ -4,12 +4,9 @@
 
 mod arguments;
 mod child;
-mod controls;
-mod fields;
 mod ready_file;
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,17 +15,16 @@ use highwater_cli_base::CommandError;
 use highwater_cli_base::output::table::printable;
 use highwater_cli_base::process::write_line;
 use highwater_cli_files::backup::restore::restore_into;
-use highwater_env::{self as env, Disk, Env};
-use highwater_monitoring::BoundGateway;
-use highwater_observe as observe;
-use highwater_testing::{BrokerError, ClusterBroker, TestCluster};
+use highwater_env::{self as env, Disk};
+use highwater_observe::{self as observe};
+use highwater_testing::{BrokerError, ClusterBroker, FindingKind, TestCluster};
 use serde_json::{Value, json};
-use tokio::runtime;
 use tokio::sync::oneshot;
 
 pub(super) use self::arguments::DevArguments;
 use self::child::ExitSignals;
 use self::ready_file::{Readers, ReadyFile};
+use super::controls::{ControlPort, url};
 use super::serve::container::AddressFile;
 use super::serve::start_logging;
 
@@ -37,9 +33,7 @@ pub(super) fn run(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let settings = arguments.broker().settings(arguments.brokers()).map_err(command_error)?;
     let _logging = start_logging(&settings, io::stderr)?;
     observe::log_panics();
-    // This runtime serves the controls and waits for signals. The broker has its own.
-    let runtime = runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(failed_to("start the async runtime"))?.block_on(serve(arguments))
+    ControlPort::runtime()?.block_on(serve(arguments))
 }
 
 async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
@@ -47,9 +41,9 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let mut signals = ExitSignals::new().map_err(failed_to("handle signals"))?;
     let path = arguments.ready_file.as_deref().filter(|path| !is_standard_output(path));
     let ready_file = path.map(ReadyFile::claim).transpose()?;
-    let controls = bind_controls(&arguments.control).await?;
+    let controls = ControlPort::bind(&arguments.control).await?;
     let cluster = Arc::new(launch(arguments)?);
-    let control_url = serve_controls(controls, Arc::clone(&cluster));
+    let control_url = controls.serve(Arc::clone(&cluster));
     if let Some(file) = &ready_file {
         let readers = cluster.command_config().map_or(Readers::Default, |_| Readers::Owner);
         file.write(&describe(&cluster, &control_url), readers)?;
@@ -58,6 +52,7 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     AddressFile(arguments.address_file.clone()).publish(&Disk, settings, bound);
     announce(arguments, &cluster, &control_url);
     let code = wait_for_exit(arguments, &cluster, &control_url, &mut signals).await;
+    let code = code.and_then(|code| conclude(arguments, &cluster, code));
     // The runtime would wait for the controls in progress.
     cluster.discard_brokers();
     code
@@ -101,24 +96,32 @@ async fn wait_for_exit(
     Ok(ExitCode::SUCCESS)
 }
 
-async fn bind_controls(address: &str) -> Result<BoundGateway, CommandError> {
-    BoundGateway::bind(address).await.map_err(|error| {
-        CommandError::Failed(format!("the control port {address} cannot be bound: {error}"))
-    })
-}
-
-/// Serves the controls until the runtime is dropped, and returns their URL.
-fn serve_controls(bound: BoundGateway, cluster: Arc<TestCluster>) -> String {
-    let execute = Arc::new(move |request| controls::execute(&cluster, request));
-    url(bound.serve_controls(execute, Env::system().clock).address())
-}
-
-/// A listener on all interfaces is reached through loopback.
-fn url(mut address: SocketAddr) -> String {
-    if address.ip().is_unspecified() {
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
+/// Prints the report of a run that has failed, and with `--strict` fails one that has lost records.
+fn conclude(
+    arguments: &DevArguments,
+    cluster: &TestCluster,
+    code: ExitCode,
+) -> Result<ExitCode, CommandError> {
+    let has_failed = code != ExitCode::SUCCESS;
+    if !has_failed && !arguments.strict {
+        return Ok(code);
     }
-    format!("http://{address}")
+    let report = cluster.report();
+    let is_complete = report.findings.iter().all(|found| found.kind != FindingKind::Incomplete);
+    if !has_failed && is_complete && report.lost() == 0 {
+        return Ok(code);
+    }
+    write_line(
+        io::stderr,
+        format!("highwater: report of the run\n{}", report.to_string().trim_end()),
+    );
+    match report.lost() {
+        _ if has_failed => Ok(code),
+        0 => Err(CommandError::Failed("--strict: the report does not cover the run".to_owned())),
+        lost => {
+            Err(CommandError::Failed(format!("--strict: groups have skipped {lost} record(s)")))
+        }
+    }
 }
 
 fn is_standard_output(path: &Path) -> bool {
@@ -137,8 +140,10 @@ fn describe(cluster: &TestCluster, control_url: &str) -> String {
     if !cluster.is_single_node() {
         ready["brokers"] = cluster.brokers().iter().map(describe_broker).collect();
     }
+    let client = cluster.client_settings();
+    ready["consumer"] =
+        json!({ "java": client.java_consumer(), "librdkafka": client.librdkafka_consumer() });
     if let Some(path) = cluster.command_config() {
-        let client = cluster.client_settings();
         ready["client"] = json!({ "java": client.java(), "librdkafka": client.librdkafka() });
         ready["command_config"] = path.to_string_lossy().into();
     }

@@ -17,9 +17,11 @@ use super::header::{RequestHead, ResponseHead};
 use super::sasl::{Gate, GatedRequest, LoginError, Reply};
 use super::throttle::Metered;
 use crate::admission::{self, Admitted};
-use crate::api_table::{self, ADD_OFFSETS_TO_TXN, API_VERSIONS, Api, Confirms, Route, SentTo};
-use crate::faults::Faults;
+use crate::api_table::{
+    self, ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, API_VERSIONS, Api, Confirms, Route, SentTo,
+};
 use crate::handler::{Disconnect, Effect, Outcome};
+use crate::intercept::{Call, Interceptor};
 use crate::removed_versions;
 use crate::request::RequestContext;
 
@@ -59,11 +61,10 @@ pub struct Dispatch {
     client_id: (Vec<u8>, Arc<str>),
     /// A request has shown that the client can reach the advertised address.
     is_past_bootstrap: bool,
-    /// The API key of the latest request.
-    last_key: i16,
+    has_announced_offsets: bool,
     arrival_order: ArrivalOrder,
     /// `None` except in a test broker.
-    pub(super) faults: Option<Arc<Faults>>,
+    pub(super) interceptor: Option<Arc<dyn Interceptor>>,
 }
 
 impl Dispatch {
@@ -84,9 +85,9 @@ impl Dispatch {
             decoded_requests,
             client_id: (Vec::new(), Arc::from("")),
             is_past_bootstrap: false,
-            last_key: API_VERSIONS,
+            has_announced_offsets: false,
             arrival_order,
-            faults: None,
+            interceptor: None,
         }
     }
 
@@ -113,9 +114,9 @@ impl Dispatch {
         Some(Box::pin(async move { revocation.requested().await }))
     }
 
-    /// True if the client's latest request has announced the offsets of a transaction.
+    /// True if the client has announced the offsets of a transaction, and has not gone on.
     pub fn has_announced_offsets(&self) -> bool {
-        self.last_key == ADD_OFFSETS_TO_TXN
+        self.has_announced_offsets
     }
 
     /// If a quota has throttled the client, returns the wait that must precede its next request.
@@ -139,7 +140,10 @@ impl Dispatch {
         let Some(api) = (self.find)(head.key) else {
             return rejected(read_at, format!("unsupported API key {}", head.key));
         };
-        self.last_key = api.key;
+        // librdkafka adds partitions in the background, also while it waits to send the offsets.
+        if api.key != ADD_PARTITIONS_TO_TXN {
+            self.has_announced_offsets = api.key == ADD_OFFSETS_TO_TXN;
+        }
         let route = Route::from(api);
         let response_head = ResponseHead {
             correlation_id: head.correlation_id,
@@ -223,12 +227,12 @@ impl Dispatch {
             Confirms::Leadership | Confirms::Coordinator => self.session.confirm_leadership(),
         };
         let Some(confirmed) = confirmed else {
-            return start_handler(self.faults.as_ref(), route, request, &self.decoded_requests);
+            return start_handler(self.interceptor.clone(), route, request, &self.decoded_requests);
         };
-        let faults = self.faults.clone();
+        let interceptor = self.interceptor.clone();
         let pool = Arc::clone(&self.decoded_requests);
         let start = move |confirmed: Result<(), Disconnect>| match confirmed {
-            Ok(()) => start_handler(faults.as_ref(), route, request, &pool).outcome,
+            Ok(()) => start_handler(interceptor, route, request, &pool).outcome,
             Err(disconnect) => Outcome::Close(disconnect),
         };
         let wait =
@@ -272,14 +276,14 @@ impl Dispatch {
 }
 
 fn start_handler(
-    faults: Option<&Arc<Faults>>,
+    interceptor: Option<Arc<dyn Interceptor>>,
     route: Route,
     request: RequestContext,
     pool: &Arc<ByteBudget>,
 ) -> Admitted {
-    match faults {
+    match interceptor {
         None => admission::start(route, request, pool),
-        Some(faults) => faults.start(route, request, pool),
+        Some(interceptor) => interceptor.start(Call { route, request, pool: Arc::clone(pool) }),
     }
 }
 

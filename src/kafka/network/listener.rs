@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener as StdListener};
-use std::sync::Arc;
 
 use highwater_config::{BrokerSettings, Listener};
 use highwater_env::ListeningSocket;
@@ -10,7 +9,7 @@ use highwater_observe::debug;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, lookup_host};
 
-use crate::faults::Faults;
+use crate::intercept::Interception;
 
 /// Why a listener cannot be bound.
 #[derive(Debug, thiserror::Error)]
@@ -32,13 +31,12 @@ pub struct BoundListeners {
     /// In the order of the settings.
     pub(super) sockets: Vec<ListeningSocket>,
     addresses: Vec<SocketAddr>,
-    pub(super) faults: Option<Arc<Faults>>,
+    pub(super) interception: Option<Interception>,
 }
 
 impl BoundListeners {
-    /// Makes the requests on these listeners subject to `faults`.
-    pub fn with_faults(self, faults: Option<Arc<Faults>>) -> Self {
-        Self { faults, ..self }
+    pub fn intercepted_by(self, interception: Option<Interception>) -> Self {
+        Self { interception, ..self }
     }
 
     /// Returns the bound addresses in the order of the settings, with the actual port in place of
@@ -49,7 +47,8 @@ impl BoundListeners {
 }
 
 pub async fn bind(settings: &BrokerSettings) -> Result<BoundListeners, BindError> {
-    let mut bound = BoundListeners { sockets: Vec::new(), addresses: Vec::new(), faults: None };
+    let mut bound =
+        BoundListeners { sockets: Vec::new(), addresses: Vec::new(), interception: None };
     for listener in &settings.listeners {
         let address = resolve(listener).await?;
         let to_error = |source| BindError::Bind { name: listener.name.clone(), address, source };

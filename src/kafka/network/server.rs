@@ -30,8 +30,8 @@ use super::rate_limited_log::{Cause, RateLimitedLog};
 use super::sasl::LoginError;
 use super::transport::Transport;
 use crate::api_table::Api;
-use crate::faults::Faults;
 use crate::handler::Peer;
+use crate::intercept::Interception;
 
 /// The backoff after `accept` ran out of file descriptors or memory. A closing connection ends it
 /// early.
@@ -61,7 +61,7 @@ struct Connections {
     open: DashMap<u64, Arc<ShutdownSignal>>,
     /// Notified whenever a connection closes.
     closed: Notify,
-    faults: Option<Arc<Faults>>,
+    interception: Option<Interception>,
     arrival_order: ArrivalOrder,
 }
 
@@ -85,7 +85,7 @@ pub fn serve(bound: BoundListeners, broker: Arc<Broker>) -> Server {
         next_id: AtomicU64::new(0),
         open: DashMap::new(),
         closed: Notify::new(),
-        faults: bound.faults,
+        interception: bound.interception,
         arrival_order: ArrivalOrder::default(),
         broker,
     });
@@ -225,7 +225,7 @@ impl Connections {
         let shutdown = Arc::clone(&control);
         let order = self.arrival_order.clone();
         let mut dispatch = Dispatch::new(Arc::clone(&broker), Caller::from(peer), Api::find, order);
-        dispatch.faults = self.faults.clone();
+        dispatch.interceptor = self.interception.as_ref().map(|source| source.connect(&broker));
         let Some(pending) = pending else {
             let connection = Connection::new(Transport::Plain(stream), dispatch, broker, shutdown);
             return self.track(peer.address, control, admission, Box::pin(connection.run()));

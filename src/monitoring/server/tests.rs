@@ -156,7 +156,7 @@ async fn a_wait_of_the_controls_is_not_evicted() {
     let barrier = Arc::new(std::sync::Barrier::new(2));
     let in_wait = Arc::clone(&barrier);
     let controls: control::Controls = Arc::new(move |request| {
-        if matches!(request, control::ControlRequest::WaitUntilStable(..)) {
+        if request.uri.path() == "/wait/stable" {
             in_wait.wait();
             in_wait.wait();
         }

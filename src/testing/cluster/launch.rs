@@ -9,7 +9,6 @@ use highwater_app::cluster::InMemoryServices;
 use highwater_app::{BrokerError, StartArgs, Topic, create_topics};
 use highwater_config::{BrokerSettings, Listener, SecurityProtocol};
 use highwater_env::{self as env, Env};
-use highwater_kafka::faults::Faults;
 use highwater_observe::warn;
 use highwater_types::BrokerId;
 use parking_lot::Mutex;
@@ -17,8 +16,11 @@ use tempfile::TempDir;
 
 use super::TestCluster;
 use crate::clock::AdvancingClock;
+use crate::faults::{Chaos, Faults};
+use crate::history::History;
 use crate::node::ClusterBroker;
 use crate::security::{ClientSettings, Security, SecurityFiles};
+use crate::tap::Taps;
 
 /// What a builder has validated.
 pub(crate) struct Launch {
@@ -28,20 +30,30 @@ pub(crate) struct Launch {
     pub(crate) topics: Vec<Topic>,
     /// Holds the log directory of `args`, unless the caller owns that.
     pub(crate) directory: Option<TempDir>,
+    pub(crate) chaos_seed: Option<u64>,
+    pub(crate) history: Option<Arc<History>>,
 }
 
 impl Launch {
+    /// A single node in the caller's directories.
+    pub(crate) fn of(args: StartArgs) -> Self {
+        let history = Some(Arc::default());
+        Self { args, brokers: None, topics: Vec::new(), directory: None, chaos_seed: None, history }
+    }
+
     pub(crate) fn start(self) -> Result<TestCluster, BrokerError> {
         raise_descriptor_limit();
         let StartArgs { env, settings } = self.args;
         let clock = Arc::new(AdvancingClock::new(env.clock));
         let env = Env { clock: Arc::<AdvancingClock>::clone(&clock), ..env };
         let store = settings.metadata_log_dir.join("store");
+        let count = self.brokers.as_ref().map_or(1, Vec::len);
         let mut cluster = TestCluster {
             brokers: Vec::new(),
             services: self.brokers.as_ref().map(|_| InMemoryServices::new(store)),
             clock,
-            faults: Faults::default(),
+            faults: Faults::new(self.chaos_seed.map(|seed| Chaos::new(seed, count))),
+            history: self.history,
             changes: Mutex::default(),
             bootstrap_servers: String::new(),
             client_settings: ClientSettings::default(),
@@ -54,9 +66,10 @@ impl Launch {
             None => vec![settings],
         };
         for settings in each {
-            let faults = cluster.faults.share();
+            let faults = Arc::new(cluster.faults.share());
+            let taps = Taps { faults, history: cluster.history.clone() };
             let services = cluster.services.clone();
-            cluster.brokers.push(ClusterBroker::start(env.clone(), settings, faults, services)?);
+            cluster.brokers.push(ClusterBroker::start(env.clone(), settings, taps, services)?);
         }
         let addresses = Vec::from_iter(cluster.brokers.iter().map(ClusterBroker::address));
         cluster.bootstrap_servers = addresses.join(",");

@@ -3,11 +3,15 @@
 //!
 //! - `launch` chooses the ports and starts the brokers, and `members` stops, isolates and
 //!   restarts them.
-//! - `topics` moves and compacts partitions, and `groups` waits for consumers.
+//! - `topics` moves and compacts partitions, `records` writes and reads them, and `groups` waits
+//!   for consumers.
+//! - `history` tells what clients have done.
 
 mod groups;
+mod history;
 pub(crate) mod launch;
 mod members;
+mod records;
 mod topics;
 
 use std::path::{Path, PathBuf};
@@ -16,14 +20,16 @@ use std::time::Duration;
 
 use highwater_app::cluster::InMemoryServices;
 use highwater_env::{Clock, SystemClock};
-use highwater_kafka::faults::{Fault, FaultId, FaultStatus, Faults, InvalidFault};
 use highwater_observe::warn;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 pub(crate) use self::launch::Launch;
+pub use self::records::{Header, NewRecord, Record};
 use crate::clock::AdvancingClock;
 use crate::error::ControlError;
+use crate::faults::{Action, Fault, FaultId, FaultStatus, Faults, InvalidFault};
+use crate::history::History;
 use crate::node::ClusterBroker;
 use crate::run::Run;
 use crate::security::{ClientSettings, SecurityFiles};
@@ -45,6 +51,7 @@ pub struct TestCluster {
     services: Option<InMemoryServices>,
     clock: Arc<AdvancingClock>,
     faults: Faults,
+    history: Option<Arc<History>>,
     /// Held by the controls that change the brokers, their partitions or their clock.
     changes: Mutex<()>,
     bootstrap_servers: String,
@@ -105,7 +112,16 @@ impl TestCluster {
         &self.data_dir
     }
 
-    /// As [`TestBroker::advance_clock`](crate::TestBroker::advance_clock), for all brokers.
+    /// Makes the brokers' clock jump ahead by `step`; it then keeps running in real time.
+    ///
+    /// When this returns, retention has been applied, and whatever was due to expire within `step`
+    /// has expired: group members, transactions, committed offsets and producer ids. The markers of
+    /// aborted transactions and compaction follow in the background. A period that begins with one
+    /// of these events, such as the offset retention of a group that has just lost its last member,
+    /// begins after the jump. Connections, waiting fetches and injected delays are not affected.
+    ///
+    /// If a broker is not running, its restart does all this. The clock keeps its lead across
+    /// restarts. The lead is capped at a thousand years.
     pub fn advance_clock(&self, step: Duration) {
         let _changes = self.changes.lock();
         self.clock.advance(step);
@@ -122,12 +138,34 @@ impl TestCluster {
     ///
     /// # Errors
     ///
-    /// Fails if the fault is invalid, or there are 1,024 faults already.
+    /// Fails if the fault is invalid or can never fire, or there are 1,024 faults already.
     pub fn inject(&self, fault: Fault) -> Result<FaultId, InvalidFault> {
         match fault.broker.filter(|id| self.broker(*id).is_err()) {
             Some(id) => Err(InvalidFault::UnknownBroker(id)),
+            None if fault.action == Action::MoveLeader && self.brokers.len() == 1 => {
+                Err(InvalidFault::OneBroker)
+            }
             None => self.faults.add(fault),
         }
+    }
+
+    /// Waits until a fault has fired at least `times` times, such as one that holds a request.
+    ///
+    /// # Errors
+    ///
+    /// Fails after `timeout`, or if there is no such fault.
+    pub fn wait_until_fired(
+        &self,
+        id: FaultId,
+        times: u64,
+        timeout: Duration,
+    ) -> Result<(), ControlError> {
+        wait_for(timeout, || {
+            Ok(match self.fault(id).ok_or(ControlError::UnknownFault(id.0))?.fired {
+                fired if fired < times => Err(format!("the fault {id} has fired {fired} time(s)")),
+                _ => Ok(()),
+            })
+        })
     }
 
     /// Lists the faults in the order of injection, including those that are used up.
@@ -172,9 +210,11 @@ impl TestCluster {
         self.brokers.iter().for_each(|broker| _ = broker.with_run(Run::catch_up));
     }
 
-    fn with_any_run<T>(&self, work: impl Fn(&Run) -> T) -> Result<T, ControlError> {
-        let result = self.brokers.iter().find_map(|broker| broker.with_run(&work));
-        result.ok_or(ControlError::NoneRunning)
+    fn with_any_run<T>(&self, work: impl FnOnce(&Run) -> T) -> Result<T, ControlError> {
+        let mut work = Some(work);
+        let mut results =
+            self.brokers.iter().filter_map(|broker| broker.with_run(|run| Some(work.take()?(run))));
+        results.next().flatten().ok_or(ControlError::NoneRunning)
     }
 
     fn with_run<T>(&self, id: i32, work: impl FnOnce(&Run) -> T) -> Result<T, ControlError> {
@@ -196,7 +236,11 @@ fn wait_for<T>(
 ) -> Result<T, ControlError> {
     let clock = SystemClock::default();
     loop {
-        match check()? {
+        let progress = match check() {
+            Err(error @ ControlError::Unreadable(..)) => Err(error.to_string()),
+            checked => checked?,
+        };
+        match progress {
             Ok(value) => return Ok(value),
             Err(state) if clock.monotonic() >= timeout => {
                 return Err(ControlError::TimedOut { timeout, state });

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_broker::session::{FactorChange, Reassignment, SessionFactory};
+use highwater_broker::session::SessionFactory;
 use highwater_broker::{Broker, SealedLog};
-use highwater_metadata::leaders::is_led_by_controller;
-use highwater_metadata::{PartitionState, Topic};
+use highwater_metadata::Topic;
 use highwater_types::{BrokerId, PartitionIndex};
 
 use super::{CONTROL_TIMEOUT, TestCluster, wait_for};
 use crate::error::ControlError;
+use crate::leaders;
 
 impl TestCluster {
     /// Returns the id of the broker that leads a partition.
@@ -21,7 +21,8 @@ impl TestCluster {
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, ControlError> {
         let _changes = self.changes.lock();
         self.settle()?;
-        Ok(self.partition(topic, partition)?.leader.get())
+        let image = self.with_any_run(|run| run.broker().metadata.image())?;
+        Ok(leaders::partition(&image, topic, partition)?.leader.get())
     }
 
     /// Makes a broker the leader of a partition, and its preferred leader. If that broker has no
@@ -39,15 +40,9 @@ impl TestCluster {
         let _changes = self.changes.lock();
         self.with_run(broker, |_| ())?;
         self.settle()?;
-        let mut replicas = self.partition(topic, partition)?.replicas.to_vec();
-        if is_led_by_controller(topic) {
-            return Err(ControlError::LedByController(topic.to_owned()));
-        }
-        let leader = BrokerId::new(broker);
-        replicas.remove(replicas.iter().position(|id| *id == leader).unwrap_or(0));
-        replicas.insert(0, leader);
         let topic = topic.to_owned();
-        let work = move |broker| reassign(broker, &topic, PartitionIndex::new(partition), replicas);
+        let leader = BrokerId::new(broker);
+        let work = move |broker| leaders::move_to(broker, &topic, partition, leader);
         self.with_run(broker, |run| run.call_blocking(work))??;
         self.settle()
     }
@@ -95,25 +90,5 @@ impl TestCluster {
     pub(super) fn topic(&self, name: &str) -> Result<Arc<Topic>, ControlError> {
         let topic = self.with_any_run(|run| run.broker().metadata.image().topic(name).cloned())?;
         topic.ok_or_else(|| ControlError::UnknownTopic(name.to_owned()))
-    }
-
-    fn partition(&self, topic: &str, index: i32) -> Result<PartitionState, ControlError> {
-        let state = self.topic(topic)?.partition(PartitionIndex::new(index)).cloned();
-        state.ok_or_else(|| ControlError::UnknownPartition(topic.to_owned(), index))
-    }
-}
-
-/// Blocks.
-fn reassign(
-    broker: Arc<Broker>,
-    topic: &str,
-    partition: PartitionIndex,
-    replicas: Vec<BrokerId>,
-) -> Result<(), ControlError> {
-    let session = SessionFactory::new(broker).open_internal();
-    let request = Reassignment { topic, partition, replicas: Some(replicas) };
-    match session.reassign_partitions([request].into_iter(), FactorChange::Allowed).as_deref() {
-        Ok([Ok(())]) => Ok(()),
-        refused => Err(ControlError::Failed(format!("cannot move the leader: {refused:?}"))),
     }
 }

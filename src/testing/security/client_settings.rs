@@ -28,6 +28,17 @@ impl ClientSettings {
         &self.java
     }
 
+    /// Like [`librdkafka`](Self::librdkafka), for a consumer whose classic group rebalances at
+    /// once. With `group.protocol=consumer`, clients reject the heartbeat interval and need none.
+    pub fn librdkafka_consumer(&self) -> BTreeMap<String, String> {
+        for_consumer(&self.librdkafka, "fetch.wait.max.ms")
+    }
+
+    /// The same for Java's consumer.
+    pub fn java_consumer(&self) -> BTreeMap<String, String> {
+        for_consumer(&self.java, "fetch.max.wait.ms")
+    }
+
     /// Returns [`java`](Self::java) as the text of a `--command-config` file.
     pub fn to_properties(&self) -> String {
         let mut text = String::new();
@@ -106,6 +117,14 @@ impl ClientSettings {
         );
         self.java.insert("sasl.jaas.config".to_owned(), entry);
     }
+}
+
+/// A consumer fetches from a new partition only once its pending fetch has returned.
+fn for_consumer(client: &BTreeMap<String, String>, fetch_wait: &str) -> BTreeMap<String, String> {
+    let mut settings = client.clone();
+    settings.insert("heartbeat.interval.ms".to_owned(), "100".to_owned());
+    settings.insert(fetch_wait.to_owned(), "20".to_owned());
+    settings
 }
 
 /// Omits the values, one of which may be a password.

@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use highwater::testing::{
-    ControlError, ErrorCode, TestBroker, TestBrokerBuilder, TestCluster, Topic,
+    ControlError, ErrorCode, NewRecord, RequestFilter, TestBroker, TestBrokerBuilder, TestCluster,
+    Topic,
 };
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DescribeConfigsRequest,
     ShareGroupHeartbeatRequest,
 };
-use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, StreamConsumer};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 
 use super::{TIMEOUT, config, coordinator, producer, send, values};
-use crate::support::group_requests::text;
+use crate::support::group_requests::{commit_request, offset_of, text};
 use crate::support::raw::Connection;
 use crate::support::share;
 
@@ -94,6 +96,109 @@ async fn a_queue_has_lag_until_it_has_finished_every_record() {
         cluster.wait_until_stable("q", 1, TIMEOUT).unwrap();
         assert!(cluster.wait_until_stable("q", 0, Duration::ZERO).is_err());
     }
+}
+
+#[test]
+fn a_wait_for_consumption_needs_its_number_of_records() {
+    let broker = TestBroker::builder().topic("orders", 1).start().unwrap();
+    let wait =
+        |records| broker.wait_until_consumed_at_least("g", "orders", records, Duration::ZERO);
+    let empty = broker.wait_until_consumed("g", "orders", Duration::ZERO).unwrap_err().to_string();
+    assert!(empty.contains("has 0 of 1 records") && wait(0).is_ok(), "{empty}");
+    broker.produce("orders", ["a", "b"]).unwrap();
+    coordinator(&broker, 0, "g");
+    let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
+    connection.call(8, &commit_request("g", "orders", vec![offset_of(0, 2)])).unwrap();
+    assert_eq!([1, 2, 3].map(|records| wait(records).is_ok()), [true, true, false]);
+}
+
+#[test]
+fn produced_records_come_back_whole_also_if_they_fill_several_batches() {
+    let small = Topic::new("orders", 2).set("max.message.bytes", 1000);
+    for cluster in node_and_cluster(&TestBroker::builder().topic_with(small)) {
+        let headers = vec![("trace".to_owned(), Some(vec![0xff])), ("null".to_owned(), None)];
+        let odd =
+            NewRecord { headers, partition: Some(1), timestamp: Some(5), ..Default::default() };
+        let value = "v".repeat(400);
+        let records = [odd.clone()].into_iter().chain([value.as_str(); 5].map(NewRecord::from));
+        let places = cluster.produce("orders", records).unwrap();
+        assert_eq!(places, [(1, 0), (0, 0), (0, 1), (0, 2), (0, 3), (0, 4)]);
+        assert_eq!(values(cluster.bootstrap_servers(), "orders"), [value.as_str(); 5]);
+        let last = cluster.records("orders", 6, TIMEOUT).unwrap().remove(5);
+        assert_eq!((last.timestamp, last.value, last.headers), (5, None, odd.headers));
+        assert!(cluster.records("orders", 7, Duration::ZERO).is_err());
+        let too_large = cluster.produce("orders", ["v".repeat(1000).as_str()]);
+        assert!(matches!(too_large, Err(ControlError::Rejected(..))), "{too_large:?}");
+    }
+}
+
+#[test]
+fn one_member_expires_and_the_other_keeps_its_id() {
+    let broker = TestBroker::builder().topic("orders", 2).start().unwrap();
+    for protocol in ["classic", "consumer"] {
+        let _consumers = ["healthy", "dying"].map(|id| {
+            let mut config = config(broker.bootstrap_servers());
+            config.set("group.id", protocol).set("group.protocol", protocol).set("client.id", id);
+            if protocol == "classic" {
+                config.extend(broker.client_settings().librdkafka_consumer());
+            }
+            Polling::start(config.create().unwrap())
+        });
+        broker.wait_until_stable(protocol, 2, TIMEOUT).unwrap();
+        let was_removed = |id: &str| {
+            let filter = RequestFilter {
+                client_id: Some(id.into()),
+                group: Some(protocol.into()),
+                ..Default::default()
+            };
+            broker
+                .requests(&filter)
+                .iter()
+                .any(|request| request.error == Some("UNKNOWN_MEMBER_ID"))
+        };
+        broker.expire_member(protocol, "dying").unwrap();
+        while !was_removed("dying") {
+            std::thread::yield_now();
+        }
+        broker.wait_until_stable(protocol, 2, TIMEOUT).unwrap();
+        assert!(!was_removed("healthy"), "{protocol}");
+        let unknown = broker.expire_member(protocol, "nobody");
+        assert!(matches!(unknown, Err(ControlError::UnknownMember { .. })), "{unknown:?}");
+    }
+}
+
+/// A consumer of `orders` that polls until it is dropped.
+struct Polling {
+    _stop: std::sync::mpsc::Sender<()>,
+}
+
+impl Polling {
+    fn start(consumer: BaseConsumer) -> Self {
+        let (stop, stopped) = std::sync::mpsc::channel();
+        consumer.subscribe(&["orders"]).unwrap();
+        std::thread::spawn(move || {
+            while stopped.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
+                consumer.poll(Duration::from_millis(10));
+            }
+        });
+        Self { _stop: stop }
+    }
+}
+
+#[test]
+fn the_defaults_of_a_test_broker_are_shown_as_defaults_and_yield_to_a_minimum() {
+    const TOPIC: i8 = 2;
+    const DEFAULT_CONFIG: i8 = 5;
+    let builder = TestBroker::builder().set("group.consumer.min.heartbeat.interval.ms", 500);
+    let broker = builder.topic("orders", 1).start().unwrap();
+    let orders = DescribeConfigsResource::default().with_resource_type(TOPIC);
+    let orders = orders.with_resource_name(text("orders")).with_configuration_keys(None);
+    let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
+    let request = DescribeConfigsRequest::default().with_resources(vec![orders]);
+    let configs = connection.call(4, &request).unwrap().results.remove(0).configs;
+    let durability = configs.iter().find(|config| config.name.as_str() == "highwater.durability");
+    assert_eq!(durability.unwrap().value.as_deref(), Some("os"));
+    assert!(configs.iter().all(|config| config.config_source == DEFAULT_CONFIG), "{configs:?}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `highwater::testing` and the embedded broker, as their users see them.
 
+mod chaos;
 mod clock;
 mod cluster;
 mod controls;
@@ -7,6 +8,8 @@ mod faults;
 mod lifecycle;
 #[cfg(target_os = "linux")]
 mod ports;
+mod report;
+mod requests;
 
 use std::time::{Duration, Instant};
 

@@ -10,7 +10,7 @@ use highwater_types::{Offset, PartitionIndex};
 
 use crate::session::{Denied, Session, TopicRef};
 use crate::topics::is_internal;
-use crate::{Acks, Lookup, Produce, ProduceBatch, ProduceTransaction, Produced, Step};
+use crate::{Acks, Lookup, Produce, ProduceBatch, ProduceTransaction, Produced, Step, Unchecked};
 
 /// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -79,6 +79,14 @@ impl Session {
         } else {
             self.broker().data_plane.produce(request)
         })
+    }
+
+    /// Tells of a batch that a test broker has refused in place of this one, so that the batches
+    /// behind it do not overtake it.
+    pub fn record_refusal(&self, topic: &str, partition: PartitionIndex, records: Bytes) {
+        let batch =
+            ProduceBatch::new(self.find_for_write(TopicRef::Name(topic), partition), records);
+        self.inner.refusals.record(&batch, Some(&Unchecked::Predecessor.into()));
     }
 
     /// The log start offset to report with a rejected batch, or `None` if the log is not open. A

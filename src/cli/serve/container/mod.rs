@@ -13,6 +13,7 @@
 
 mod access_settings;
 mod bash;
+mod controlled;
 mod dev;
 mod init_scripts;
 mod links;

@@ -1,15 +1,19 @@
 //! Starts the broker of a container and reports when it is ready.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use highwater_broker::Broker;
 use highwater_cli_base::broker_arguments::BrokerArguments;
 use highwater_cli_base::datetime::format_timestamp;
 use highwater_cli_base::process::write_line;
-use highwater_cli_base::{CommandError, usage};
+use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::{Layers, Loaded, Origin, Sources};
 use highwater_env::{self as env, Env, FileSystem};
+use highwater_testing::quick_group_defaults;
 use highwater_types::{BrokerId, Timestamp};
 
 use super::access_settings::AccessSettings;
@@ -21,7 +25,7 @@ use super::security::{self, Expectations};
 use super::siblings::Siblings;
 use super::users::BitnamiUsers;
 use super::variables::Variables;
-use super::{topics, unused};
+use super::{controlled, topics, unused};
 use crate::serve::{announce, run_loaded};
 
 /// The variable by which the image sets its default for `log.dirs`.
@@ -47,6 +51,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     let users = BitnamiUsers::take_from(files, root, &mut variables)?;
     let topics = topics::take_from(&mut variables)?;
     let siblings = Siblings::take_from(&mut variables);
+    let control = variables.take(controlled::VARIABLE).filter(|address| !address.is_empty());
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
     AccessSettings::new(files, root).check(&texts, sources.file.as_ref(), &loaded.settings)?;
@@ -63,6 +68,12 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
         // Of two credentials of one user, the later one applies.
         let others = Layers::from_statics(&loaded.settings.statics).text(SCRAM_USERS);
         sources.flags.push((SCRAM_USERS.to_owned(), scram_users + &others.unwrap_or_default()));
+        loaded = load(files, sources.clone())?;
+    }
+    if control.is_some() {
+        let is_set = |key: &str| loaded.settings.statics.get(key).is_some();
+        let presets = quick_group_defaults(is_set).into_iter();
+        sources.presets = presets.map(|(key, value)| (key.into(), value.into())).collect();
         loaded = load(files, sources)?;
     }
     siblings.check(&mut loaded, &topics)?;
@@ -70,12 +81,34 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
         warn(&warning);
     }
 
+    let on_started = async |broker: &Arc<Broker>, addresses: &[SocketAddr]| {
+        topics::create(broker, topics).await?;
+        address_file.publish(files, &broker.settings, addresses);
+        Ok(ready_lines(env.clock.wall(), broker.settings.node_id))
+    };
+    serve(env, loaded, control, on_started)
+}
+
+/// `on_started` returns the lines that tell of the start.
+fn serve(
+    env: &Env,
+    loaded: Loaded,
+    control: Option<String>,
+    on_started: impl AsyncFnOnce(&Arc<Broker>, &[SocketAddr]) -> Result<String, CommandError>,
+) -> Result<ExitCode, CommandError> {
+    if let Some(address) = control {
+        return controlled::run(env, &address, loaded, async |node| {
+            let broker =
+                node.internals().ok_or_else(|| failed("a control has stopped the broker"))?;
+            write_line(io::stdout, on_started(&broker, node.listeners().1).await?);
+            Ok(())
+        });
+    }
     let durability = loaded.settings.topic_defaults.durability;
     run_loaded(env, loaded, async |running| {
-        topics::create(running.broker(), topics).await?;
-        address_file.publish(files, &running.broker().settings, running.addresses());
+        let lines = on_started(running.broker(), running.addresses()).await?;
         announce(env, running, durability);
-        write_line(io::stdout, ready_lines(env.clock.wall(), running.broker().settings.node_id));
+        write_line(io::stdout, lines);
         Ok(())
     })
 }

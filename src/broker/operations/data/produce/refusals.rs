@@ -125,7 +125,7 @@ impl Refusals {
     }
 
     /// Records the result of `batch`. Must precede the connection's next request.
-    pub(super) fn record(&self, batch: &ProduceBatch, error: Option<&ProduceError>) {
+    pub fn record(&self, batch: &ProduceBatch, error: Option<&ProduceError>) {
         let cause = error.and_then(Cause::of);
         if cause.is_none() && !self.has_entries.load(Ordering::Relaxed) {
             return;

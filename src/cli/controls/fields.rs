@@ -10,8 +10,21 @@ pub(super) struct Fields(Map<String, Value>);
 
 impl Fields {
     pub(super) fn parse(body: &[u8], known: &[&str]) -> Result<Self, ControlError> {
-        let object: Map<_, _> = serde_json::from_slice(body)
+        let object = serde_json::from_slice(body)
             .map_err(|error| invalid(format!("the body is not a JSON object: {error}")))?;
+        Self::new(object, known)
+    }
+
+    /// `what` names the value in an error.
+    pub(super) fn of(what: &str, value: &Value, known: &[&str]) -> Result<Self, ControlError> {
+        let object = value.as_object();
+        Self::new(
+            object.ok_or_else(|| invalid(format!("{what} is not a JSON object")))?.clone(),
+            known,
+        )
+    }
+
+    fn new(object: Map<String, Value>, known: &[&str]) -> Result<Self, ControlError> {
         match object.keys().find(|key| !known.contains(&key.as_str())) {
             Some(key) => {
                 Err(invalid(format!("unknown field {key:?}; expected {}", known.join(", "))))
@@ -20,11 +33,11 @@ impl Fields {
         }
     }
 
-    pub(super) fn get<T>(
-        &self,
+    pub(super) fn get<'a, T>(
+        &'a self,
         key: &str,
         expected: &str,
-        convert: impl Fn(&Value) -> Option<T>,
+        convert: impl Fn(&'a Value) -> Option<T>,
     ) -> Result<Option<T>, ControlError> {
         let Some(value) = self.0.get(key).filter(|value| !value.is_null()) else { return Ok(None) };
         convert(value)
@@ -34,6 +47,10 @@ impl Fields {
 
     pub(super) fn text(&self, key: &str) -> Result<Option<String>, ControlError> {
         self.get(key, "a string", |value| value.as_str().map(str::to_owned))
+    }
+
+    pub(super) fn array(&self, key: &str) -> Result<Option<&[Value]>, ControlError> {
+        self.get(key, "an array", |value| value.as_array().map(Vec::as_slice))
     }
 
     pub(super) fn number<T: TryFrom<u64>>(&self, key: &str) -> Result<Option<T>, ControlError> {

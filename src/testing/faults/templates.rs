@@ -3,11 +3,11 @@
 use highwater_types::error_code::ErrorCode;
 
 use super::error_response::Item::{
-    self, Code, CodeIf, Each, EachNested, EachOfAll, Echo, EchoLast, Empty, FromHandler, Int, One, Text,
-    Topic, Versions,
+    self, Code, CodeIf, Each, EachNested, EachOfAll, Echo, EchoLast, Empty, FromHandler, Int, One,
+    Partition, Text, Topic, Versions,
 };
 use super::error_response::Template;
-use super::parsed::Type;
+use crate::message::Type;
 
 const THROTTLE: Item = Int(4, 0);
 const FALSE: Item = Int(1, 0);
@@ -23,7 +23,7 @@ const NO_OPERATIONS: Item = Int(4, i32::MIN as i128);
 const NULL: Item = Text(None);
 const BLANK: Item = Text(Some(""));
 const KEY: Item = Echo(Type::Text);
-const INDEX: Item = Echo(Type::Fixed(4));
+const INDEX: Item = Partition;
 const NAME: Item = Topic(Type::Text);
 const ID: Item = Topic(Type::Fixed(16));
 /// The partitions of a topic, each with its index and error code.
@@ -57,6 +57,21 @@ pub(super) fn find(api: &str) -> Option<Template> {
     TEMPLATES.iter().find(|(name, _)| *name == api).map(|(_, template)| *template)
 }
 
+pub(super) fn reports_topics(template: Template) -> bool {
+    contains(template, |item| matches!(item, Topic(_)))
+}
+
+pub(super) fn reports_partitions(template: Template) -> bool {
+    contains(template, |item| matches!(item, Partition))
+}
+
+fn contains(template: Template, is_wanted: fn(&Item) -> bool) -> bool {
+    template.iter().any(|item| match item {
+        Each(inner) | EachNested(inner) | Versions(_, _, inner) => contains(inner, is_wanted),
+        item => is_wanted(item),
+    })
+}
+
 static TEMPLATES: &[(&str, Template)] = &[
     ("Produce", &[
         // base_offset, log_append_time_ms, log_start_offset, record_errors, error_message
@@ -83,8 +98,8 @@ static TEMPLATES: &[(&str, Template)] = &[
     ]),
     ("Metadata", &[
         since(3, &[THROTTLE]),
-        // brokers (node_id, host, port, rack), cluster_id, controller_id
-        FromHandler(&[NO_INT32, BLANK, NO_INT32, since(1, &[NULL])]), since(2, &[NULL]), since(1, &[NO_INT32]),
+        // brokers, cluster_id, controller_id
+        FromHandler, since(2, &[NULL]), since(1, &[NO_INT32]),
         // is_internal, partitions
         Each(&[Code, NAME, since(10, &[ID]), since(1, &[FALSE]), Empty, since(8, &[NO_OPERATIONS])]),
         Versions(8, 10, &[NO_OPERATIONS]),

@@ -1,0 +1,263 @@
+//! What groups have read.
+//!
+//! A Fetch request does not name its group. A consumer asks for its group's offset before it reads
+//! a partition, though, and keeps its connections to itself. So a connection belongs to the one
+//! group with its client id that is expected at the offset where it begins. If several groups fit,
+//! the connection belongs to none, and what it gets counts as possibly delivered to each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use highwater_config::Layers;
+use highwater_coordinator::groups::PROTECT_POSITIONS;
+use highwater_metadata::ConfigResource;
+use highwater_records::scan::scan;
+use highwater_types::error_code::ErrorCode;
+
+use super::exchange::{Commit, Exchange, Partition};
+use super::progress::{Gap, Progress, Protection, Run};
+use super::ranges::Ranges;
+use super::writes::Writes;
+use crate::message::Struct;
+
+/// The fetches of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Reader {
+    group: Option<Arc<str>>,
+    /// Where each partition goes on. An incremental fetch leaves out those that have not moved.
+    positions: BTreeMap<Partition, i64>,
+    out_of_range: BTreeSet<Partition>,
+    /// What ListOffsets has returned since the last fetch of each partition.
+    listed: BTreeMap<Partition, i64>,
+}
+
+impl Reader {
+    pub(super) fn offsets_listed(&mut self, exchange: &Exchange) {
+        for (partition, _, response) in exchange.accepted() {
+            self.listed.extend(response.number("offset").map(|offset| (partition, offset)));
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    pub(super) partitions: BTreeMap<Partition, PartitionReads>,
+    /// The client ids with a connection that fits several groups.
+    pub(super) shared_client_ids: BTreeSet<Arc<str>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PartitionReads {
+    pub(super) groups: BTreeMap<Arc<str>, Progress>,
+    clients: BTreeMap<Arc<str>, ClientReads>,
+}
+
+/// What the connections with one client id have got.
+#[derive(Debug, Default)]
+struct ClientReads {
+    all: Ranges,
+    without_group: Ranges,
+}
+
+impl Reads {
+    pub(super) fn commit(&mut self, commit: Commit) {
+        let progress = self.progress(commit.partition, &commit.group);
+        progress.clients.insert(commit.client_id);
+        progress.commit(commit.offset, commit.at);
+    }
+
+    pub(super) fn offsets_fetched(&mut self, exchange: &Exchange, writes: &Writes) {
+        let Some(response) = &exchange.response else { return };
+        let time = (exchange.now(), protected_pause_ms(exchange));
+        // From version 8 on, a request has several groups.
+        let single = exchange.request.root.text("group_id").map(|id| (id, &response.root));
+        let several = response.root.array("groups").iter();
+        let several = several.filter_map(|group| Some((group.text("group_id")?, group)));
+        for (group, offsets) in several.chain(single).filter(|(_, offsets)| !offsets.has_error()) {
+            let group = Arc::from(group);
+            for (partition, entry) in exchange.entries(offsets) {
+                if let Some(committed) = entry.number("committed_offset")
+                    && !entry.has_error()
+                {
+                    let written = writes.acknowledged(&partition).end();
+                    let progress = self.progress(partition, &group);
+                    progress.clients.insert(Arc::clone(exchange.call.client_id()));
+                    progress.offset_fetched(committed, time, written);
+                }
+            }
+        }
+    }
+
+    pub(super) fn fetched(&mut self, exchange: &Exchange, reader: &mut Reader, writes: &Writes) {
+        let Some(answered) = exchange.answered() else { return };
+        let client_id = exchange.call.client_id();
+        for (partition, request) in exchange.requested() {
+            let response = answered.get(&partition);
+            if let Some(offset) = request.number("fetch_offset")
+                && response.is_none_or(|response| !response.has_error())
+            {
+                let log_start = response.and_then(|response| response.number("log_start_offset"));
+                let was_out_of_range = reader.out_of_range.remove(&partition);
+                let is_listed = reader.listed.remove(&partition) == Some(offset);
+                self.position(
+                    client_id,
+                    reader,
+                    partition,
+                    Run { offset, log_start, was_out_of_range, is_listed },
+                );
+            }
+        }
+        for (partition, response) in answered {
+            if response.number("error_code") == Some(ErrorCode::OffsetOutOfRange.number().into()) {
+                reader.out_of_range.insert(partition);
+            } else if let Some(position) = reader.positions.get_mut(&partition)
+                && let Some(end) = end_of_records(response)
+                && end > *position
+            {
+                let offsets = std::mem::replace(position, end)..end;
+                let acknowledged = writes.acknowledged(&partition);
+                let reads = self.partitions.entry(partition).or_default();
+                let client = reads.clients.entry(Arc::clone(client_id)).or_default();
+                client.all.insert(offsets.clone());
+                match reader.group.as_ref().and_then(|group| reads.groups.get_mut(group)) {
+                    Some(progress) => progress.deliver(offsets, acknowledged, exchange.now()),
+                    None => client.without_group.insert(offsets),
+                }
+            }
+        }
+    }
+
+    /// Notes the offset at which a connection fetches a partition.
+    fn position(&mut self, client: &Arc<str>, reader: &mut Reader, partition: Partition, run: Run) {
+        let goes_on = reader.positions.insert(partition.clone(), run.offset) == Some(run.offset);
+        if !goes_on && reader.group.is_none() {
+            reader.group = self.find_group(client, &partition, run);
+        }
+        if let Some(group) = &reader.group {
+            let progress = self.progress(partition, group);
+            progress.clients.insert(Arc::clone(client));
+            if !goes_on || progress.position.is_none() || progress.is_starting_at(run.offset) {
+                progress.begin(run);
+            }
+        }
+    }
+
+    fn find_group(&mut self, client: &Arc<str>, at: &Partition, run: Run) -> Option<Arc<str>> {
+        let groups = &self.partitions.get(at)?.groups;
+        let best = groups.values().filter_map(|progress| progress.fit(client, run)).max()?;
+        let mut fitting = groups.iter().filter(|(_, group)| group.fit(client, run) == Some(best));
+        let (group, _) = fitting.next()?;
+        if fitting.next().is_some() {
+            self.shared_client_ids.insert(Arc::clone(client));
+            return None;
+        }
+        Some(Arc::clone(group))
+    }
+
+    pub(super) fn share_fetched(&mut self, exchange: &Exchange, writes: &Writes) {
+        let Some(answered) = exchange.answered() else { return };
+        let group = Arc::from(exchange.request.root.text("group_id").unwrap_or_default());
+        for partition in exchange.requested().into_keys() {
+            let written = writes.acknowledged(&partition).end();
+            let progress = self.progress(partition, &group);
+            let is_first = !std::mem::replace(&mut progress.is_share, true);
+            if is_first && written > 0 && starts_at_latest(exchange, &group) {
+                progress.saved.push((0..written, Protection::NewPartition));
+            }
+        }
+        for (partition, response) in answered {
+            let acknowledged = writes.acknowledged(&partition);
+            let progress = self.progress(partition, &group);
+            for offsets in response.array("acquired_records").iter().filter_map(acquired_offsets) {
+                progress.deliver(offsets, acknowledged, exchange.now());
+            }
+        }
+    }
+
+    /// An administrator has chosen where the group starts, so no default has.
+    pub(super) fn share_offsets_altered(&mut self, exchange: &Exchange) {
+        let group = Arc::from(exchange.request.root.text("group_id").unwrap_or_default());
+        for (partition, request, _) in exchange.accepted() {
+            let progress = self.progress(partition, &group);
+            progress.is_share = true;
+            progress.reach(request.number("start_offset").unwrap_or(0), Some(Gap::Commit));
+        }
+    }
+
+    pub(super) fn share_groups(&self) -> Vec<String> {
+        let all = self.partitions.values().flat_map(|reads| &reads.groups);
+        let groups = all.filter(|(_, progress)| progress.is_share).map(|(id, _)| id.to_string());
+        BTreeSet::from_iter(groups).into_iter().collect()
+    }
+
+    pub(super) fn share_group_is_at(&mut self, group: &str, partition: &Partition, offset: i64) {
+        let reads = self.partitions.get_mut(partition);
+        if let Some(progress) = reads.and_then(|reads| reads.groups.get_mut(group)) {
+            progress.reach(offset, Some(Gap::ShareStart));
+        }
+    }
+
+    fn progress(&mut self, partition: Partition, group: &Arc<str>) -> &mut Progress {
+        self.partitions.entry(partition).or_default().groups.entry(Arc::clone(group)).or_default()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let mut bytes = self.partitions.len() * 2 * size_of::<(Partition, PartitionReads)>();
+        for reads in self.partitions.values() {
+            for (id, progress) in &reads.groups {
+                bytes += id.len() + progress.bytes();
+            }
+            for (id, ClientReads { all, without_group }) in &reads.clients {
+                bytes +=
+                    id.len() + 2 * size_of::<ClientReads>() + all.bytes() + without_group.bytes();
+            }
+        }
+        bytes
+    }
+}
+
+impl PartitionReads {
+    /// The acknowledged records in `gap` that no connection of the group can have got.
+    pub(super) fn undelivered(
+        &self,
+        progress: &Progress,
+        gap: Range<i64>,
+        acknowledged: &Ranges,
+    ) -> Vec<Range<i64>> {
+        let clients = progress.clients.iter().filter_map(|id| self.clients.get(id));
+        // If no connection is known to be the group's, one may have been taken for another group's.
+        let possible = clients.map(|client| match progress.position {
+            Some(_) => &client.without_group,
+            None => &client.all,
+        });
+        let mut missing = Vec::from_iter(acknowledged.within(gap));
+        for delivered in possible.chain([&progress.delivered]) {
+            missing = missing.into_iter().flat_map(|part| delivered.missing(part)).collect();
+        }
+        missing
+    }
+}
+
+/// The offset after the last whole batch of a fetched partition.
+fn end_of_records(response: &Struct) -> Option<i64> {
+    let (_, last) = scan(response.bytes("records")?).last()?;
+    Some(last.last_offset().get() + 1)
+}
+
+fn acquired_offsets(entry: &Struct) -> Option<Range<i64>> {
+    Some(entry.number("first_offset")?..entry.number("last_offset")? + 1)
+}
+
+/// The pause after which Kafka drops a group's offsets. `None` unless our default keeps them.
+fn protected_pause_ms(exchange: &Exchange) -> Option<i64> {
+    let layers = Layers::from_statics(&exchange.broker.settings.statics);
+    let is_default = layers.flag(PROTECT_POSITIONS) && !layers.is_set(PROTECT_POSITIONS);
+    is_default.then(|| layers.number("offsets.retention.minutes") * 60_000)
+}
+
+/// True if only our default can make this share group read earlier records.
+fn starts_at_latest(exchange: &Exchange, group: &str) -> bool {
+    let overrides = exchange.image.overrides(&ConfigResource::Group(group.to_owned()));
+    protected_pause_ms(exchange).is_some() && !overrides.contains_key("share.auto.offset.reset")
+}

@@ -1,0 +1,309 @@
+//! The report of what groups have skipped and repeated, with librdkafka and with single requests.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use highwater::testing::{
+    ErrorCode, Fault, FindingKind, NewRecord, Report, TestBroker, TestCluster,
+};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{
+    CreateTopicsRequest, FetchRequest, MetadataRequest, OffsetFetchRequest,
+    ShareGroupHeartbeatRequest, create_topics_request::CreatableTopic,
+};
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+use rdkafka::{Message, Offset, TopicPartitionList};
+
+use super::{TIMEOUT, config, coordinator, producer, send, with_orders};
+use crate::support::group_requests::{commit_request, offset_of, text};
+use crate::support::raw::Connection;
+use crate::support::share::{self, ShareMember};
+
+/// Delivered, repeated, skipped, and committed without being delivered.
+fn counts(report: &Report, group: &str) -> [u64; 4] {
+    let found = report.groups.iter().find(|found| found.group == group).expect(group);
+    [found.delivered, found.repeated, found.skipped, found.committed_undelivered]
+}
+
+fn findings(cluster: &TestCluster) -> Vec<(FindingKind, u64)> {
+    cluster.report().findings.iter().map(|found| (found.kind, found.count)).collect()
+}
+
+/// Writes each record in a batch of its own.
+fn write(cluster: &TestCluster, count: usize) {
+    (0..count).for_each(|_| drop(cluster.produce("orders", ["v"]).unwrap()));
+}
+
+/// A consumer of `orders-0` that sends only what it is told to. All have the same client id.
+struct Reader {
+    group: &'static str,
+    connection: Connection,
+}
+
+impl Reader {
+    fn new(cluster: &TestCluster, group: &'static str) -> Self {
+        coordinator(cluster, 0, group);
+        Self { group, connection: Connection::open(cluster.bootstrap_servers(), TIMEOUT).unwrap() }
+    }
+
+    fn committed(&mut self) -> i64 {
+        let topic = OffsetFetchRequestTopic::default().with_name(text("orders").into());
+        let request = OffsetFetchRequest::default()
+            .with_group_id(text(self.group).into())
+            .with_topics(Some(vec![topic.with_partition_indexes(vec![0])]));
+        self.connection.call(7, &request).unwrap().topics[0].partitions[0].committed_offset
+    }
+
+    /// Gets one batch at most, and returns the error code.
+    fn fetch(&mut self, offset: i64) -> i16 {
+        let partition = FetchPartition::default().with_fetch_offset(offset);
+        let topic = FetchTopic::default().with_topic(text("orders").into());
+        let topic = topic.with_partitions(vec![partition.with_partition_max_bytes(1)]);
+        let response = self.connection.call(12, &FetchRequest::default().with_topics(vec![topic]));
+        response.unwrap().responses[0].partitions[0].error_code
+    }
+
+    fn commit(&mut self, offset: i64) {
+        let request = commit_request(self.group, "orders", vec![offset_of(0, offset)]);
+        assert_eq!(
+            self.connection.call(8, &request).unwrap().topics[0].partitions[0].error_code,
+            0
+        );
+    }
+}
+
+fn subscriber(cluster: &TestCluster, group: &str, reset: &str) -> BaseConsumer {
+    let mut config = config(cluster.bootstrap_servers());
+    config.extend(cluster.client_settings().librdkafka_consumer());
+    config.set("group.id", group).set("auto.offset.reset", reset);
+    let consumer: BaseConsumer = config.set("enable.auto.commit", "false").create().unwrap();
+    consumer.subscribe(&["orders"]).unwrap();
+    consumer
+}
+
+fn next_offset(consumer: &BaseConsumer) -> i64 {
+    consumer.iter().find_map(Result::ok).unwrap().offset()
+}
+
+#[test]
+fn any_walk_through_a_partition_is_counted_as_a_list_of_offsets_counts_it() {
+    const RECORDS: i64 = 12;
+    let steps = prop::collection::vec((any::<bool>(), 0..=RECORDS), 1..12);
+    let random = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+    let checked = TestRunner::new_with_rng(Config::with_cases(30), random).run(&steps, |steps| {
+        let broker = TestBroker::builder().as_version("4.4").topic("orders", 1).start().unwrap();
+        write(&broker, RECORDS as usize);
+        let mut reader = Reader::new(&broker, "g");
+        reader.committed();
+        reader.fetch(0);
+        let (mut delivered, mut reached) = (vec![0], 1);
+        for (is_commit, offset) in steps {
+            reached = reached.max(offset);
+            if is_commit {
+                reader.commit(offset);
+            } else if reader.fetch(offset) == 0 && offset < RECORDS {
+                delivered.push(offset);
+            }
+        }
+        let distinct = BTreeSet::from_iter(&delivered);
+        let lost = (0..reached).filter(|offset| !distinct.contains(offset)).count();
+        let report = broker.report();
+        let expected = [distinct.len(), delivered.len() - distinct.len()].map(|count| count as u64);
+        prop_assert_eq!(&counts(&report, "g")[..2], &expected[..]);
+        prop_assert_eq!(report.lost(), lost as u64);
+        Ok(())
+    });
+    checked.unwrap();
+}
+
+#[test]
+fn each_way_of_passing_records_has_its_cause() {
+    type Walk = fn(&TestBroker, &mut Reader);
+    let cases: [(Walk, [u64; 4], &str); 4] = [
+        (|_, reader| _ = reader.fetch(4), [0, 0, 4, 0], "auto.offset.reset=latest"),
+        (|_, reader| _ = [reader.fetch(0), reader.fetch(3)], [2, 0, 2, 0], "sought past"),
+        (|_, reader| _ = (reader.fetch(0), reader.commit(3)), [1, 0, 0, 2], "offset 1 to 2"),
+        (
+            |broker, reader| {
+                reader.fetch(0);
+                broker.advance_clock(Duration::from_hours(8 * 24));
+                assert_eq!(reader.fetch(1), ErrorCode::OffsetOutOfRange.number());
+                reader.fetch(4);
+            },
+            [1, 0, 3, 0],
+            "deleted before",
+        ),
+    ];
+    for (walk, expected, cause) in cases {
+        let broker = with_orders();
+        write(&broker, 4);
+        let mut reader = Reader::new(&broker, "g");
+        assert_eq!(reader.committed(), -1);
+        walk(&broker, &mut reader);
+        broker.crash().unwrap();
+        let report = broker.report();
+        assert_eq!(counts(&report, "g"), expected, "{report}");
+        assert!(report.to_string().contains(cause), "{report}");
+    }
+}
+
+#[test]
+fn groups_that_cannot_be_told_apart_are_accused_of_nothing() {
+    let broker = with_orders();
+    write(&broker, 1);
+    let mut readers = ["a", "b"].map(|group| Reader::new(&broker, group));
+    readers.iter_mut().for_each(|reader| _ = reader.committed());
+    for reader in &mut readers {
+        reader.fetch(0);
+        reader.commit(1);
+    }
+    let report = broker.report();
+    assert_eq!([counts(&report, "a"), counts(&report, "b")], [[0; 4]; 2], "{report}");
+    assert_eq!(findings(&broker), [(FindingKind::SharedClientId, 0)]);
+}
+
+#[test]
+fn librdkafka_groups_with_one_client_id_have_their_own_skips_and_repeats() {
+    for cluster in [None, Some(2)].map(|n| TestBroker::builder().topic("orders", 1).launch(n)) {
+        let cluster = cluster.unwrap();
+        write(&cluster, 3);
+        let first = subscriber(&cluster, "all", "earliest");
+        assert_eq!([(); 3].map(|()| next_offset(&first)), [0, 1, 2]);
+        let mut one = TopicPartitionList::new();
+        one.add_partition_offset("orders", 0, Offset::Offset(1)).unwrap();
+        first.commit(&one, CommitMode::Sync).unwrap();
+        drop(first);
+        let second = subscriber(&cluster, "all", "earliest");
+        assert_eq!([(); 2].map(|()| next_offset(&second)), [1, 2]);
+        drop(second);
+
+        let late = subscriber(&cluster, "late", "latest");
+        let started = Instant::now();
+        while cluster.report().lost() == 0 {
+            assert!(started.elapsed() < TIMEOUT, "{}", cluster.report());
+            assert!(late.poll(Duration::from_millis(10)).is_none());
+        }
+        let report = cluster.report();
+        assert_eq!([counts(&report, "all"), counts(&report, "late")], [[3, 2, 0, 0], [0, 0, 3, 0]]);
+        assert!(report.to_string().contains("resumed at its committed offset"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn only_committed_transactions_have_acknowledged_records() {
+    let broker = with_orders();
+    let producer: FutureProducer =
+        config(broker.bootstrap_servers()).set("transactional.id", "t").create().unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    for end in [FutureProducer::abort_transaction, FutureProducer::commit_transaction] {
+        producer.begin_transaction().unwrap();
+        send(&producer, "orders", "v").await.unwrap();
+        end(&producer, TIMEOUT).unwrap();
+    }
+    producer.begin_transaction().unwrap();
+    let open = send(&producer, "orders", "open").await.unwrap();
+    Reader::new(&broker, "g").commit(open + 1);
+    let report = broker.report();
+    assert_eq!((report.groups[0].acknowledged, counts(&report, "g")), (1, [0, 0, 0, 1]));
+    let offsets = broker.records("orders", 1, TIMEOUT).unwrap().into_iter().map(|one| one.offset);
+    assert_eq!(Vec::from_iter(offsets), [2]);
+}
+
+#[tokio::test]
+async fn a_retry_is_a_repeat_only_without_idempotence_and_equal_records_are_none() {
+    let broker = with_orders();
+    let lose = Fault::error(ErrorCode::RequestTimedOut).api("Produce").after_effect();
+    let plain: FutureProducer = config(broker.bootstrap_servers()).create().unwrap();
+    broker.inject(lose.clone()).unwrap();
+    send(&producer(broker.bootstrap_servers()), "orders", "a").await.unwrap();
+    broker.inject(Fault::delay(Duration::ZERO).api("Produce").after_effect()).unwrap();
+    let now = broker.records("orders", 1, TIMEOUT).unwrap()[0].timestamp;
+    for _ in 0..2 {
+        let equal = FutureRecord::<(), _>::to("orders").payload("b").timestamp(now);
+        plain.send(equal, TIMEOUT).await.unwrap();
+    }
+    assert_eq!(findings(&broker), []);
+    broker.inject(lose.times(2)).unwrap();
+    send(&plain, "orders", "c").await.unwrap();
+    assert_eq!(findings(&broker), [(FindingKind::DuplicateWrites, 2)]);
+    assert_eq!(broker.records("orders", 0, TIMEOUT).unwrap().len(), 6);
+}
+
+#[tokio::test]
+async fn split_keys_backfills_and_unfired_faults_are_found() {
+    let broker = TestBroker::builder().topic("orders", 2).start().unwrap();
+    let producer: FutureProducer =
+        config(broker.bootstrap_servers()).set("compression.type", "zstd").create().unwrap();
+    let value = "v".repeat(1000);
+    for (key, partition) in [("a", 0), ("b", 0), ("a", 1), ("a", 0), ("b", 0)] {
+        let record = FutureRecord::to("orders").key(key).payload(&value).partition(partition);
+        producer.send(record, TIMEOUT).await.unwrap();
+    }
+    let old = FutureRecord::<(), _>::to("orders").payload("old").timestamp(1);
+    producer.send(old, TIMEOUT).await.unwrap();
+    broker.inject(Fault::disconnect().topic("ordres")).unwrap();
+    use FindingKind::{SavedByDefault, SplitKeys, UnfiredFault};
+    assert_eq!(findings(&broker), [(SplitKeys, 1), (SavedByDefault, 1), (UnfiredFault, 0)]);
+    assert!(broker.report().to_string().contains("there is no topic \"ordres\""));
+}
+
+#[test]
+fn a_start_that_only_our_default_has_chosen_is_named() {
+    for (defaults, start, saved) in [("safe", 0, 1), ("kafka", -1, 0)] {
+        let builder = TestBroker::builder().set("highwater.defaults", defaults);
+        let broker = builder.start().unwrap();
+        let mut reader = Reader::new(&broker, "g");
+        let join = kafka_protocol::messages::ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text("g").into())
+            .with_member_id(text("member"))
+            .with_rebalance_timeout_ms(1000)
+            .with_subscribed_topic_names(Some(vec![text("orders").into()]))
+            .with_topic_partitions(Some(Vec::new()));
+        assert_eq!(reader.connection.call(1, &join).unwrap().error_code, 0);
+        let topic = CreatableTopic::default().with_name(text("orders").into());
+        let topic = topic.with_num_partitions(1).with_replication_factor(1);
+        reader
+            .connection
+            .call(7, &CreateTopicsRequest::default().with_topics(vec![topic]))
+            .unwrap();
+        write(&broker, 1);
+        assert_eq!(reader.committed(), start);
+        reader.fetch(0);
+        let expected = vec![(FindingKind::SavedByDefault, 1); saved];
+        assert_eq!(findings(&broker), expected, "{defaults}");
+    }
+}
+
+#[test]
+fn a_share_group_has_skips_repeats_and_dead_letters() {
+    let broker = with_orders();
+    write(&broker, 2);
+    let mut connection = Reader::new(&broker, "q").connection;
+    let join = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text("q").into())
+        .with_member_id(text("member"))
+        .with_subscribed_topic_names(Some(vec![text("orders").into()]));
+    assert_eq!(connection.call(1, &join).unwrap().error_code, 0);
+    let topics = connection.call(12, &MetadataRequest::default().with_topics(None)).unwrap().topics;
+    let orders = topics.iter().find(|topic| topic.name.as_ref().unwrap().as_str() == "orders");
+    let mut member = ShareMember::new("q", "member", orders.unwrap().topic_id, 0);
+    while broker.report().lost() == 0 {
+        connection.call(1, &member.fetch(1, &[])).unwrap();
+    }
+    broker.produce("orders", [NewRecord::keyed("k", "v")]).unwrap();
+    for verdict in [share::RELEASE, share::REJECT] {
+        // A released record waits for its back-off.
+        broker.advance_clock(Duration::from_secs(10));
+        while connection.call(1, &member.fetch(1, &[])).unwrap().responses.iter().all(|topic| {
+            topic.partitions.iter().all(|partition| share::acquired(partition).is_empty())
+        }) {}
+        connection.call(1, &member.acknowledge(&[(2..=2, verdict)])).unwrap();
+    }
+    broker.wait_until_consumed_at_least("q", "orders", 3, TIMEOUT).unwrap();
+    assert_eq!(counts(&broker.report(), "q"), [1, 1, 2, 0]);
+    assert_eq!(findings(&broker), [(FindingKind::SavedByDefault, 1)]);
+}
