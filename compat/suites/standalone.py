@@ -10,6 +10,10 @@ DEPLOYMENTS_PACKAGES = ("-r", CLIENTS / "python/requirements.txt", "pyyaml==6.0.
 OTLP_PACKAGES = ("opentelemetry-proto==1.46.2",)
 
 COMMANDS = {
+    "chaos": Command(
+        "compat/suites/chaos/command.py",
+        "dev --chaos catches six classic mistakes, and their corrected forms pass",
+    ),
     "client-metrics": Command(
         "compat/suites/client_metrics.py",
         "Java's clients and librdkafka push their metrics",
