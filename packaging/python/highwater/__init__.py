@@ -10,10 +10,11 @@ from pkgutil import extend_path
 
 from ._binary import find_binary
 from ._broker import TestBroker
-from ._controls import Fault
 from ._errors import BrokerError
+from ._faults import Fault
+from ._records import NewRecord, Position, Record
 
-__all__ = ["BrokerError", "Fault", "TestBroker", "find_binary"]
+__all__ = ["BrokerError", "Fault", "NewRecord", "Position", "Record", "TestBroker", "find_binary"]
 
 # Lets a project import the `highwater.v1` that it has generated from the gRPC API's .proto files.
 __path__ = extend_path(__path__, __name__)

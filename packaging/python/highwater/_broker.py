@@ -1,36 +1,42 @@
-"""A `highwater dev` process and its controls."""
+"""A test broker: its process, its addresses, and what it adds to a failed test."""
 
-import sys
+import os
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal
-from urllib.parse import quote
+from typing import Any, Self, override
 
-from ._controls import Controls, Fault
+from ._client import Client
+from ._controls import Controls
+from ._errors import BrokerError
 from ._process import DevProcess
 
-Topics = Mapping[str, int] | Iterable[str]
 Settings = Mapping[str, str | int | float | bool]
+Topics = Mapping[str, int | Settings] | Iterable[str]
 
 LOG_TAIL_LINES = 100
 
 
-class TestBroker:
+class TestBroker(Controls):
     """A running broker or cluster, on loopback. `close`, or the end of a `with` block, removes it.
 
-    `topics` maps names to partition counts, or lists `NAME[:PARTITIONS]`. `settings` uses Kafka's
-    names. `tls` serves TLS with generated certificates. `users` maps names to passwords, and makes
-    a login necessary. `timeout` limits the start, the shutdown and each control call, in seconds.
-    `brokers` starts a cluster with the ids 1 to N in place of a single node. `as_version`
-    advertises only the APIs and versions of a release of Kafka, such as "2.8". `from_dir` starts a
-    single node on a temporary copy of a stopped node's data directory.
+    `topics` lists `NAME[:PARTITIONS][:KEY=VALUE]...`, or maps each name to a partition count or to
+    configs, which may include `partitions`. `settings` uses Kafka's names. `tls` serves TLS with
+    generated certificates. `users` maps names to passwords, and makes a login necessary. `timeout`
+    limits the start, the shutdown and each control call, in seconds. `brokers` starts a cluster
+    with the ids 1 to N in place of a single node. `as_version` advertises only the APIs and
+    versions of a release of Kafka, such as "2.8". `from_dir` starts a single node on a temporary
+    copy of a stopped node's data directory. `chaos` is a seed for random faults. With `strict`, a
+    test or a `with` block fails if the report has lost records.
 
     Every call returns when it has taken effect, or raises `BrokerError`.
     """
 
     __test__ = False  # Keeps pytest from collecting this class because of its name.
+
+    _process: DevProcess | None = None
+    _final_report: dict[str, Any] | None = None
 
     def __init__(
         self,
@@ -43,24 +49,53 @@ class TestBroker:
         brokers: int | None = None,
         as_version: str | None = None,
         from_dir: str | Path | None = None,
+        chaos: int | None = None,
+        strict: bool = False,
     ) -> None:
         options = _options(topics, settings or {}) + _security_options(tls, users or {})
-        options += [] if brokers is None else [f"--brokers={brokers}"]
-        options += [] if as_version is None else [f"--as-version={as_version}"]
-        options += [] if from_dir is None else [f"--from-dir={from_dir}"]
+        named = {"brokers": brokers, "as-version": as_version, "from-dir": from_dir, "chaos": chaos}
+        options += [f"--{name}={value}" for name, value in named.items() if value is not None]
         self._process = DevProcess(options, timeout)
         try:
             ready = self._process.wait_until_ready()
         except BaseException:
             self._process.close()
             raise
-        self._controls = Controls(ready["control"], timeout)
+        self.data_dir: Path = Path(ready["data_dir"])
+        self.pid: int = ready["pid"]
+        self._connect(ready, timeout, strict)
+
+    @classmethod
+    def attach(
+        cls,
+        control_url: str | None = None,
+        bootstrap_servers: str | None = None,
+        *,
+        timeout: float = 60,
+        strict: bool = False,
+    ) -> Self:
+        """Controls a running broker, by default that of `highwater dev -- COMMAND`.
+
+        `close` leaves it running. It has no log, `pid` or `data_dir`, and its client settings are
+        only `bootstrap.servers`.
+        """
+        control_url = control_url or os.environ.get("HIGHWATER_CONTROL_URL")
+        bootstrap_servers = bootstrap_servers or os.environ.get("KAFKA_BOOTSTRAP_SERVERS")
+        if not control_url or not bootstrap_servers:
+            raise BrokerError("attach needs both addresses, or `highwater dev -- COMMAND`")
+        broker = cls.__new__(cls)
+        ready = {"control": control_url, "bootstrap": bootstrap_servers, "brokers": []}
+        broker._connect(ready, timeout, strict)
+        return broker
+
+    def _connect(self, ready: Mapping[str, Any], timeout: float, strict: bool) -> None:
+        self.strict: bool = strict
+        self.control_url: str = ready["control"]
+        self._client = Client(self.control_url, timeout)
         self.bootstrap_servers: str = ready["bootstrap"]
         members = ready.get("brokers", [{**ready, "id": 1, "address": self.bootstrap_servers}])
         self.addresses: dict[int, str] = _by_id(members, "address")
         """The `host:port` of each broker, by its id."""
-        self.data_dir: Path = Path(ready["data_dir"])
-        self.pid: int = ready["pid"]
         self.http_url: str | None = ready.get("http")
         """The URL of the metrics and health checks, if `highwater.http.listen` is set."""
         self.gateway_url: str | None = ready.get("gateway")
@@ -75,11 +110,16 @@ class TestBroker:
         """All that confluent-kafka needs to connect as the first user."""
         self.java_client_settings: dict[str, str] = dict(client.get("java", plaintext))
         """The same for Java's clients."""
+        consumer = ready.get("consumer", {})
+        self.consumer_settings: dict[str, str] = dict(consumer.get("librdkafka", plaintext))
+        """`client_settings` for a consumer whose classic group rebalances at once."""
+        self.java_consumer_settings: dict[str, str] = dict(consumer.get("java", plaintext))
+        """The same for Java's consumer."""
         path = ready.get("command_config")
         self.command_config: Path | None = Path(path) if path else None
-        """A `--command-config` file with the latter, if the broker has TLS or users."""
+        """A `--command-config` file, if the broker has TLS or users."""
 
-    def __enter__(self) -> TestBroker:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(
@@ -88,145 +128,53 @@ class TestBroker:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self.close()
-        if sys.version_info >= (3, 11) and isinstance(error, Exception) and (log := log_tail(self)):
-            error.add_note(f"Log of {self!r}:\n{log}")
+        try:
+            if error is None and (loss := strict_failure(self)):
+                error = AssertionError(loss)
+                raise error
+        finally:
+            self.close()
+            if isinstance(error, Exception):
+                for name, text in diagnostics(self).items():
+                    error.add_note(f"{name.capitalize()} of {self!r}:\n{text}")
 
     def __repr__(self) -> str:
         return f"<TestBroker {self.bootstrap_servers}>"
 
     def close(self) -> None:
         """Ends the process and removes its data. Further calls do nothing."""
-        self._process.close()
+        if self._process is None or self._process.is_closed:
+            return
+        try:
+            with suppress(BrokerError):
+                self._final_report = self.report()
+        finally:
+            self._process.close()
 
     def log(self) -> str:
         """Returns what the broker has logged so far. Also works after `close`."""
-        return self._process.log()
+        return self._process.log() if self._process else ""
 
-    def stop(self, broker: int | None = None) -> None:
-        """Shuts one broker or all down cleanly. The data and the ports are kept for `restart`."""
-        self._control("stop", broker)
-
-    def crash(self, broker: int | None = None) -> None:
-        """Stops one broker or all like a killed process. The data and the ports are kept."""
-        self._control("crash", broker)
-
-    def restart(self, broker: int | None = None) -> None:
-        """Starts one broker or all again, each after a clean shutdown if it is running."""
-        self._control("restart", broker)
-
-    def isolate(self, broker: int) -> None:
-        """Cuts a broker off from its cluster. Requests to it get no response until `heal`."""
-        self._control("isolate", broker)
-
-    def heal(self, broker: int) -> None:
-        """Lets an isolated broker join its cluster again."""
-        self._control("heal", broker)
-
-    def _control(self, name: str, broker: int | None) -> None:
-        prefix = "" if broker is None else f"/brokers/{broker}"
-        self._controls.request("POST", f"{prefix}/{name}")
-
-    @property
-    def is_running(self) -> bool:
-        """False while all brokers are stopped or isolated."""
-        return bool(self._controls.request("GET", "/status")["running"])
-
-    @property
-    def controller(self) -> int | None:
-        """The id of the controller of a cluster, which is its oldest broker."""
-        controller: int | None = self._controls.request("GET", "/status").get("controller")
-        return controller
-
-    def leader(self, topic: str, partition: int) -> int:
-        """Returns the id of the broker that leads a partition."""
-        path = f"/leaders/{quote(topic, safe='')}/{partition}"
-        return int(self._controls.request("GET", path)["broker"])
-
-    def move_leader(self, topic: str, partition: int, broker: int) -> None:
-        """Makes a broker the leader of a partition, and its preferred leader."""
-        move = {"topic": topic, "partition": partition, "broker": broker}
-        self._controls.request("POST", "/leaders", move)
-
-    def compact(self, topic: str) -> None:
-        """Compacts a topic now, including its active segments."""
-        self._controls.request("POST", "/compact", {"topic": topic})
-
-    def wait_until_stable(self, group: str, members: int, timeout: timedelta | float = 30) -> None:
-        """Waits until a group is stable with exactly that many members."""
-        self._wait("stable", {"group": group, "members": members}, timeout)
-
-    def wait_until_consumed(self, group: str, topic: str, timeout: timedelta | float = 30) -> None:
-        """Waits until a group has committed every record of a topic."""
-        self._wait("consumed", {"group": group, "topic": topic}, timeout)
-
-    def _wait(self, name: str, fields: dict[str, object], timeout: timedelta | float) -> None:
-        timeout_ms = _milliseconds(timeout)
-        patient = Controls(self._controls.url, self._controls.timeout + timeout_ms / 1000)
-        patient.request("POST", f"/wait/{name}", {**fields, "timeout_ms": timeout_ms})
-
-    def advance_clock(self, step: timedelta | float) -> None:
-        """Moves the broker's clock ahead by a duration or a number of seconds."""
-        self._controls.request("POST", "/clock/advance", {"ms": _milliseconds(step)})
-
-    @property
-    def clock_offset(self) -> timedelta:
-        """The sum of all clock advances."""
-        return timedelta(milliseconds=self._controls.request("GET", "/status")["clock_offset_ms"])
-
-    def inject(
-        self,
-        *,
-        error: str | int | None = None,
-        delay: timedelta | float | None = None,
-        disconnect: bool = False,
-        api: str | None = None,
-        topic: str | None = None,
-        client_id: str | None = None,
-        times: int | Literal["always"] = 1,
-        after_effect: bool = False,
-        broker: int | None = None,
-    ) -> Fault:
-        """Disturbs the next `times` requests that match `api`, `topic`, `client_id` and `broker`.
-
-        Give exactly one of `error` (the name or number of a Kafka error code), `delay` (a duration
-        or seconds) and `disconnect`. With `after_effect`, the request takes effect first.
-        """
-        fault = {
-            "error": error,
-            "delay_ms": None if delay is None else _milliseconds(delay),
-            "disconnect": disconnect,
-            "api": api,
-            "topic": topic,
-            "client_id": client_id,
-            "times": times,
-            "after_effect": after_effect,
-            "broker": broker,
-        }
-        return self._add_fault(fault)
-
-    def count(
-        self,
-        *,
-        api: str | None = None,
-        topic: str | None = None,
-        client_id: str | None = None,
-        broker: int | None = None,
-    ) -> Fault:
-        """Counts the matching requests in the result's `fired`, without disturbing them."""
-        filters = {"api": api, "topic": topic, "client_id": client_id, "broker": broker}
-        return self._add_fault({"count": True, **filters})
-
-    def _add_fault(self, fault: Mapping[str, object]) -> Fault:
-        return Fault(self._controls.request("POST", "/faults", fault)["id"], self._controls)
-
-    def clear_faults(self) -> None:
-        """Removes all faults and ends their delays."""
-        self._controls.request("DELETE", "/faults")
+    @override
+    def report(self) -> dict[str, Any]:
+        """Tells which records each group has skipped or got again. Also works after `close`."""
+        return self._final_report or super().report()
 
 
-def log_tail(broker: TestBroker) -> str:
-    return "\n".join(broker.log().splitlines()[-LOG_TAIL_LINES:])
+def strict_failure(broker: TestBroker) -> str | None:
+    if broker.strict and (lost := broker.report()["lost"]):
+        return f"strict: groups have skipped {lost} record(s)"
+    return None
+
+
+def diagnostics(broker: TestBroker) -> dict[str, str]:
+    """The texts for a failed test. A broker that has died must not hide the test's own error."""
+    try:
+        report = broker.report()["text"].rstrip()
+    except BrokerError as error:
+        report = str(error)
+    log = "\n".join(broker.log().splitlines()[-LOG_TAIL_LINES:])
+    return {"log": log, "report": report} if log else {"report": report}
 
 
 def _by_id(members: Iterable[Mapping[str, Any]], key: str) -> dict[int, str]:
@@ -237,12 +185,25 @@ def _options(topics: Topics, settings: Settings) -> list[str]:
     if isinstance(topics, str):
         topics = [topics]
     elif isinstance(topics, Mapping):
-        topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
-    options = [f"--topic={topic}" for topic in topics]
+        topics = [_topic(name, description) for name, description in topics.items()]
     # The log is shown only on failure, so it can be more detailed than that of `highwater dev`.
-    for name, value in {"highwater.log.level": "info", **settings}.items():
-        options.append(f"--set={name}={str(value).lower() if isinstance(value, bool) else value}")
-    return options
+    pairs = _pairs({"highwater.log.level": "info", **settings})
+    return [f"--topic={topic}" for topic in topics] + [f"--set={pair}" for pair in pairs]
+
+
+def _topic(name: str, description: int | Settings) -> str:
+    if not isinstance(description, Mapping):
+        return f"{name}:{description}"
+    configs = dict(description)
+    partitions = [str(configs.pop("partitions"))] if "partitions" in configs else []
+    return ":".join([name, *partitions, *_pairs(configs)])
+
+
+def _pairs(settings: Settings) -> list[str]:
+    return [
+        f"{name}={str(value).lower() if isinstance(value, bool) else value}"
+        for name, value in settings.items()
+    ]
 
 
 def _security_options(tls: bool, users: Mapping[str, str]) -> list[str]:
@@ -250,8 +211,3 @@ def _security_options(tls: bool, users: Mapping[str, str]) -> list[str]:
         raise ValueError("a user name cannot contain a colon")
     options = [f"--user={name}:{password}" for name, password in users.items()]
     return ["--tls", *options] if tls else options
-
-
-def _milliseconds(duration: timedelta | float) -> int:
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    return round(seconds * 1000)

@@ -45,15 +45,19 @@ class DevProcess:
             raise BrokerError(f"the broker failed to start (exit code {status})\n{self.log()}")
         return json.loads(line)
 
+    @property
+    def is_closed(self) -> bool:
+        return self._log.closed
+
     def log(self) -> str:
-        if self._log.closed:
+        if self.is_closed:
             return self._final_log
         # The broker shares the file position, which pread does not move.
         descriptor = self._log.fileno()
         return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")
 
     def close(self) -> None:
-        if self._log.closed:
+        if self.is_closed:
             return
         # Closing stdin is not enough: a forked child of this process may also hold the pipe.
         self._child.terminate()

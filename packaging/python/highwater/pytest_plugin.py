@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ._broker import TestBroker, log_tail
+from ._broker import TestBroker, diagnostics, strict_failure
 
 
 @pytest.fixture
@@ -35,32 +35,47 @@ def highwater_session_broker(pytestconfig: pytest.Config) -> Iterator[TestBroker
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addini("highwater_topics", "Topics of each broker: NAME[:PARTITIONS]", type="args")
+    topics = "Topics of each broker: NAME[:PARTITIONS][:KEY=VALUE]..."
+    parser.addini("highwater_topics", topics, type="args")
     parser.addini("highwater_settings", "Settings of each broker: KEY=VALUE", type="linelist")
     parser.addini("highwater_brokers", "The number of brokers, for a cluster")
     parser.addini("highwater_tls", "Whether each broker serves TLS", type="bool", default=False)
     parser.addini("highwater_users", "Users of each broker: NAME:PASSWORD", type="linelist")
+    parser.addini("highwater_chaos", "The seed of each broker's random faults")
+    parser.addini("highwater_strict", "Whether lost records fail tests", type="bool", default=False)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "highwater(topics, settings, timeout, tls, users, brokers, as_version, from_dir): "
-        "configures the highwater_broker fixture",
+        "highwater(topics, settings, timeout, tls, users, brokers, as_version, from_dir, chaos, "
+        "strict): configures the highwater_broker fixture",
     )
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Runs after a test that has passed. In a fixture's teardown, a loss would be an error."""
+    for broker in _brokers(item):
+        if loss := strict_failure(broker):
+            pytest.fail(loss, pytrace=False)
 
 
 # The newer `wrapper=True` would break every run of pytest 7 in which this package is installed.
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
-    """Adds to a failure the log of each broker that a fixture returned, also a user's own."""
+    """Adds the log and the report of each broker to a failure."""
     report = (yield).get_result()
     if report.failed:
-        fixtures = getattr(item, "funcargs", None) or {}
-        brokers = [value for value in fixtures.values() if isinstance(value, TestBroker)]
-        for broker in dict.fromkeys(brokers):
-            if log := log_tail(broker):
-                report.sections.append((f"Captured log of {broker!r}", log))
+        for broker in _brokers(item):
+            for name, text in diagnostics(broker).items():
+                report.sections.append((f"Captured {name} of {broker!r}", text))
+
+
+def _brokers(item: pytest.Item) -> list[TestBroker]:
+    """Those that the test's fixtures have returned, also a user's own."""
+    values = (getattr(item, "funcargs", None) or {}).values()
+    return list(dict.fromkeys(value for value in values if isinstance(value, TestBroker)))
 
 
 def _configured_settings(config: pytest.Config) -> dict[str, str]:
@@ -75,6 +90,10 @@ def _configured_settings(config: pytest.Config) -> dict[str, str]:
 
 def _configured_arguments(config: pytest.Config) -> dict[str, Any]:
     lines = [line.partition(":") for line in config.getini("highwater_users")]
-    users = {name: password for name, _, password in lines}
-    brokers = config.getini("highwater_brokers") or None
-    return {"tls": config.getini("highwater_tls"), "users": users, "brokers": brokers}
+    return {
+        "tls": config.getini("highwater_tls"),
+        "users": {name: password for name, _, password in lines},
+        "brokers": config.getini("highwater_brokers") or None,
+        "chaos": config.getini("highwater_chaos") or None,
+        "strict": config.getini("highwater_strict"),
+    }

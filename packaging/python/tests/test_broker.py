@@ -2,13 +2,13 @@
 
 import os
 import socket
-import sys
+import subprocess
 from datetime import timedelta
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from highwater import BrokerError, TestBroker
+from highwater import BrokerError, NewRecord, TestBroker, find_binary
 
 
 @pytest.fixture
@@ -59,13 +59,45 @@ def test_close_removes_the_process_and_the_data_but_keeps_the_log(broker):
     assert "injected fault" in broker.log()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs exception notes")
-def test_exception_in_a_with_block_gets_the_log():
+def test_exception_in_a_with_block_gets_the_log_and_the_report():
     with pytest.raises(KeyError) as raised, TestBroker(topics=["orders"]) as broker:
         broker.inject(disconnect=True, api="Produce")
         produce(broker, b"retried")
         raise KeyError
     assert "injected fault" in raised.value.__notes__[0]
+    assert "no group has read a topic" in raised.value.__notes__[1]
+
+
+def test_strict_with_block_fails_after_a_loss():
+    with pytest.raises(AssertionError, match="skipped 1 record") as raised:
+        with TestBroker(topics=["orders"], strict=True) as broker:
+            broker.produce("orders", "lost")
+            reset = ["group", "reset-offsets", "late", "--topic=orders", "--to-latest", "--execute"]
+            subprocess.run([find_binary(), *reset, "-b", broker.bootstrap_servers], check=True)
+    assert "0 of 1 delivered" in raised.value.__notes__[-1]
+    assert not broker.data_dir.exists()
+
+
+def test_topics_in_a_dict_have_configs():
+    topics = {"a": {"partitions": 2, "cleanup.policy": "compact"}, "b": {"max.message.bytes": 100}}
+    with TestBroker(topics=topics) as broker:
+        broker.produce("a", NewRecord("old", "é", partition=1), NewRecord("new", "é", partition=1))
+        broker.compact("a")
+        [kept] = broker.records("a")
+        assert (kept.key, kept.value) == (b"\xc3\xa9", b"new")
+        with pytest.raises(BrokerError, match="cannot write to b-0"):
+            broker.produce("b", bytes(200))
+
+
+def test_attach_reads_the_variables_and_leaves_the_broker_running(broker, monkeypatch):
+    monkeypatch.setenv("HIGHWATER_CONTROL_URL", broker.control_url)
+    monkeypatch.setenv("KAFKA_BOOTSTRAP_SERVERS", broker.bootstrap_servers)
+    with TestBroker.attach() as attached:
+        assert produce(attached, b"hello") is None
+    assert broker.records("orders")[0].value == b"hello"
+    monkeypatch.delenv("HIGHWATER_CONTROL_URL")
+    with pytest.raises(BrokerError, match="needs both addresses"):
+        TestBroker.attach()
 
 
 def test_failed_start_reports_the_error_of_the_broker():

@@ -76,6 +76,39 @@ def test_only_failed_tests_show_the_log(pytester):
     assert result.stdout.str().count("injected fault") == 1
 
 
+def test_strict_fails_only_a_test_that_loses_records_and_shows_the_report(pytester):
+    pytester.makeini("""
+        [pytest]
+        highwater_topics = orders
+        highwater_strict = true
+    """)
+    pytester.makepyfile("""
+        import pytest
+        from confluent_kafka import Consumer, TopicPartition
+
+        def lose(broker):
+            broker.produce("orders", "lost")
+            consumer = Consumer({**broker.consumer_settings, "group.id": "late"})
+            consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
+            consumer.close()
+
+        def test_loses(highwater_broker):
+            lose(highwater_broker)
+
+        @pytest.mark.highwater(strict=False)
+        def test_may_lose(highwater_broker):
+            lose(highwater_broker)
+
+        def test_loses_nothing(highwater_broker):
+            assert highwater_broker.report()["chaos"]["seed"] == 0
+            highwater_broker.close()
+    """)
+    result = pytester.runpytest_subprocess("-o", "highwater_chaos=0")
+    result.assert_outcomes(passed=2, failed=1)
+    lines = ["strict: *skipped 1 record*", "*Captured report of <TestBroker*", "*0 of 1 delivered"]
+    result.stdout.fnmatch_lines(lines)
+
+
 def test_killed_pytest_leaves_no_process_and_no_data(pytester, monkeypatch):
     # A wrapper gives the broker the only write end of this pipe, which thus closes when it exits.
     os.mkfifo("alive")
