@@ -1,7 +1,9 @@
-"""Runs the Python, Java, Go and Node examples of docs/start/testing.md, and the plugin's tests.
+"""Tests the fixtures for Python, Java, Go and Node, and runs their examples.
 
-The page must show each example's file and command verbatim; `cargo test` runs its other examples.
-Uses HIGHWATER_BIN, or else builds the release binary. Needs Maven, Go and Node.
+The tests of each include the contract in packaging/contract. docs/start/testing.md must show each
+example's file and command verbatim; `cargo test` runs its other examples. Uses HIGHWATER_BIN, or
+else builds the release binary. Needs Maven, Go and Node, and installs the JUnit extension in the
+local Maven repository.
 
 With --outside, it instead installs the committed HEAD in the ways that a user would, and uses the
 result outside the checkout. Each way is a full build with the dev profile, and removes the dev
@@ -18,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -28,6 +31,7 @@ from harness.tools import BUILT, ROOT, TARGET, highwater_binary, run
 PAGE = ROOT / "docs/start/testing.md"
 REQUIREMENTS = ROOT / "packaging/python/tests/requirements.txt"
 BUILD_SECONDS = 3600
+BUILD_OUTPUT = shutil.ignore_patterns("node_modules", "target")
 Check = Callable[[Path], None]
 """Gets an empty directory, and raises if it fails."""
 
@@ -38,10 +42,26 @@ class Example(NamedTuple):
 
 
 EXAMPLES = {
-    "java": Example("src/test/java/OrdersTest.java", "highwater dev --topic orders -- mvn test"),
+    "java": Example("src/test/java/OrdersTest.java", "mvn test"),
     "go": Example("orders_test.go", "go test"),
     "node": Example("orders.test.mjs", "npm install && npm test"),
     "python": Example("test_orders.py", "pytest"),
+}
+
+PACKAGE_TESTS = {
+    "java": "mvn --batch-mode install",
+    "go": "go test",
+    "node": "npm test",
+    "python": "pytest --numprocesses=3 -p no:cacheprovider",
+}
+
+# The text that states the version in each file.
+VERSIONS = {
+    "docs/reference/controls.yaml": "version: {}\n",
+    "packaging/java/pom.xml": "<version>{}</version>",
+    "packaging/node/package.json": '"version": "{}"',
+    "examples/java/pom.xml": "<version>{}</version>",
+    "examples/go/go.mod": "highwater v{}\n",
 }
 
 DEPENDENT_MANIFEST = """\
@@ -84,9 +104,9 @@ def main() -> None:
     else:
         prepare_python()
         highwater_binary()
-        checks: dict[str, Check] = {"page": lambda _: page(), "python/tests": python_tests}
-        checks |= {name: functools.partial(example, name) for name in EXAMPLES}
-        with ThreadPoolExecutor(max_workers=3) as pool:
+        checks: dict[str, Check] = {"page": lambda _: page(), "versions": lambda _: versions()}
+        checks |= {name: functools.partial(fixture, name) for name in EXAMPLES}
+        with ThreadPoolExecutor(max_workers=4) as pool:
             passed = list(pool.map(report, checks, checks.values()))
     sys.exit(0 if all(passed) else 1)
 
@@ -120,21 +140,29 @@ def page() -> None:
         raise ValueError(f"no test runs this block of {PAGE.name}:\n{shown[0]}")
 
 
-def example(name: str, work: Path) -> None:
-    built = shutil.ignore_patterns("node_modules", "target")
-    directory = shutil.copytree(ROOT / "examples" / name, work / name, ignore=built)
-    run(["sh", "-c", EXAMPLES[name].command], cwd=directory, env=source_environment(work))
+def versions() -> None:
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    for file, text in VERSIONS.items():
+        if text.format(version) not in (ROOT / file).read_text():
+            raise ValueError(f"{file} must have the version of Cargo.toml, {version}")
 
 
-def python_tests(work: Path) -> None:
-    tests = shutil.copytree(ROOT / "packaging/python/tests", work / "tests")
-    run(["pytest", "--numprocesses=3"], cwd=tests, env=source_environment(work))
+def fixture(name: str, work: Path) -> None:
+    """Runs the package's tests, and then the example, which finds the package by its path."""
+    environment = source_environment(work)
+    run(["sh", "-c", PACKAGE_TESTS[name]], cwd=ROOT / "packaging" / name, env=environment)
+    (work / "packaging").symlink_to(ROOT / "packaging")
+    project = Path("examples", name)
+    shutil.copytree(ROOT / project, work / project, ignore=BUILD_OUTPUT)
+    run(["sh", "-c", EXAMPLES[name].command], cwd=work / project, env=environment)
 
 
 def install() -> None:
-    """Also fills the caches of Go and Maven, by compiling their examples."""
+    """Also fills the caches of Go and Maven. Maven fetches JUnit's engine only for a real test."""
     prepare_python()
-    run(["go", "test", "-c", "-o", os.devnull], cwd=ROOT / "examples/go")
+    for module in ("packaging/go", "examples/go"):
+        run(["go", "test", "-c", "-o", os.devnull], cwd=ROOT / module)
+    run(["mvn", "--batch-mode", "install", "-Dtest=JsonTest"], cwd=ROOT / "packaging/java")
     with tempfile.TemporaryDirectory() as work:
         project = shutil.copytree(ROOT / "examples/java", Path(work, "java"))
         run(["mvn", "--batch-mode", "test", "-DskipTests"], cwd=project)
@@ -156,6 +184,8 @@ def source_environment(work: Path) -> dict[str, str]:
         "HIGHWATER_BIN": str(highwater_binary()),
         "PYTHONPATH": str(ROOT / "packaging/python"),
         "PYTEST_PLUGINS": "highwater.pytest_plugin",
+        # These programs run briefly, so optimizing them costs more than it saves.
+        "JAVA_TOOL_OPTIONS": f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} -XX:TieredStopAtLevel=1",
     }
 
 
@@ -177,7 +207,9 @@ def wheel(work: Path) -> None:
     environment = outside_environment() | {"MATURIN_PEP517_ARGS": "--profile dev"}
     run([scripts / "pip", "install", "."], cwd=clone, env=environment, timeout=BUILD_SECONDS)
     run([scripts / "pip", "install", "--requirement", REQUIREMENTS])
-    tests = shutil.copytree(clone / "packaging/python/tests", work / "tests")
+    for folder in ("packaging/python/tests", "packaging/contract", "docs/reference"):
+        shutil.copytree(clone / folder, work / folder)
+    tests = work / "packaging/python/tests"
     shutil.copy(clone / "examples/python/test_orders.py", tests)
     shutil.rmtree(clone)
     run([scripts / "pytest"], cwd=tests, env=environment)

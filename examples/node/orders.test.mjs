@@ -1,22 +1,13 @@
-import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { TestBroker } from "highwater";
 import { Kafka } from "kafkajs";
 
-test("an order is consumed", { timeout: 60_000 }, async (t) => {
-  const options = ["dev", "--topic=orders", "--ready-file=-", "--exit-on-stdin-close"];
-  const broker = spawn("highwater", options, { stdio: ["pipe", "pipe", "inherit"] });
-  const [ready] = await once(createInterface(broker.stdout), "line");
-  const kafka = new Kafka({ brokers: [JSON.parse(ready).bootstrap] });
-  const producer = kafka.producer();
-  const consumer = kafka.consumer({ groupId: "billing", maxWaitTimeInMs: 100 });
-  t.after(() => Promise.all([producer.disconnect(), consumer.disconnect()]).finally(() => broker.kill()));
-
-  await producer.connect();
-  await producer.send({ topic: "orders", messages: [{ value: "hello" }] });
+test("an order is consumed", async (t) => {
+  const broker = await TestBroker.start({ test: t, topics: ["orders:3"], strict: true });
+  await broker.produce("orders", "hello");
+  const consumer = new Kafka({ brokers: broker.seeds }).consumer({ groupId: "billing", maxWaitTimeInMs: 100 });
+  t.after(() => consumer.disconnect());
   await consumer.subscribe({ topic: "orders", fromBeginning: true });
-  const { message } = await new Promise((eachMessage, fail) => consumer.run({ eachMessage }).catch(fail));
-  assert.equal(message.value.toString(), "hello");
+  await consumer.run({ eachMessage: ({ message }) => console.log(message.value.toString()) });
+  await broker.waitUntilConsumed("billing", "orders");
 });
