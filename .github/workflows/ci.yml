@@ -56,5 +56,8 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
-      - run: packaging/build-release --profile dev --without crates
-      - run: compat/run packages target/packages --only archives wheels
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      - run: packaging/build-release --profile dev --without crates --without java --without go
+      - run: compat/run packages target/packages --only archives wheels npm

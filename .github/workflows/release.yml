@@ -15,15 +15,15 @@ jobs:
         include:
           - runner: ubuntu-24.04
             target: x86_64-unknown-linux-gnu
-            checks: archives wheels deb images crates
+            checks: archives wheels npm java go deb images crates
           - runner: ubuntu-24.04-arm
             target: aarch64-unknown-linux-gnu
-            options: --without crates
-            checks: archives wheels deb images
+            options: --without crates --without java --without go
+            checks: archives wheels npm deb images
           - runner: macos-15
             target: aarch64-apple-darwin
-            options: --without crates
-            checks: archives wheels
+            options: --without crates --without java --without go
+            checks: archives wheels npm
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
@@ -32,6 +32,19 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.27"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - name: The tag names the version
         run: cargo tree --locked --package highwater --depth 0 | grep -F "highwater $GITHUB_REF_NAME "
       - name: The code for this platform passes the linter

@@ -5,6 +5,8 @@
 
 A Linux binary for another architecture runs under qemu-user. The images and the Debian package run
 under podman without a network, and need root. The crates are compiled, which takes minutes.
+The test fixtures for this machine run their examples; those for Java and Go use the binary of its
+archive.
 """
 
 import argparse
@@ -12,6 +14,7 @@ import hashlib
 import os
 import platform
 import re
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -26,9 +29,11 @@ from harness.tools import ROOT, apt_install, need_program
 from .image import podman, runs
 from .image.command import install_programs
 from .image.podman import run
+from .testing import BUILD_OUTPUT, EXAMPLES, REQUIREMENTS
 
 GLIBC_MAX = (2, 28)
 LICENSES = "THIRD-PARTY-LICENSES"
+ARCHIVES = "highwater-[0-9]*.tar.gz"
 COMPILE_SECONDS = 3600
 # The arguments are the command that runs the binary.
 PRODUCE_AND_CONSUME = """
@@ -88,6 +93,65 @@ def check_wheels(wheels: list[Path], work: Path) -> None:
         run(work / "venv/bin/pip", "install", *map(str, options), wheel)
         run(work / "venv/bin/python", "-c", "import highwater", cwd=installed)
         check_binary(installed / "bin/highwater", wheel)
+    run_python_example(for_this_machine(wheels), work)
+
+
+def run_python_example(wheel: Path, work: Path) -> None:
+    run(work / "venv/bin/pip", "install", wheel, "--requirement", REQUIREMENTS)
+    run(work / "venv/bin" / EXAMPLES["python"].command, cwd=copy_example("python", work))
+
+
+def check_npm(tarballs: list[Path], work: Path) -> None:
+    for tarball in tarballs:
+        with tarfile.open(tarball) as archive:
+            archive.extractall(work / tarball.stem, filter="data")
+        check_licenses((work / tarball.stem / "package" / LICENSES).read_text())
+    project = copy_example("node", work)
+    run("npm", "install", "--save-dev", for_this_machine(tarballs), cwd=project)
+    run("npm", "test", cwd=project)
+    binary = project / "node_modules/.bin/highwater"
+    pass_record([binary], [binary], work)
+
+
+def check_java(poms: list[Path], work: Path) -> None:
+    (pom,) = poms
+    jar = pom.with_suffix(".jar")
+    run("mvn", "--batch-mode", "install:install-file", f"-Dfile={jar}", cwd=work)
+    run_with_archive(EXAMPLES["java"].command, copy_example("java", work), pom.parent)
+
+
+def check_go(modules: list[Path], work: Path) -> None:
+    (module,) = modules
+    shutil.unpack_archive(module, work / "module")
+    (manifest,) = work.glob("module/**/go.mod")
+    # In a replacement, Go takes the @ of the archive's folder for the start of a version.
+    unpacked = manifest.parent.rename(work / "highwater")
+    project = copy_example("go", work)
+    run("go", "mod", "edit", f"-replace=highwater={unpacked}", cwd=project)
+    run_with_archive(EXAMPLES["go"].command, project, module.parent)
+
+
+def copy_example(name: str, work: Path) -> Path:
+    return shutil.copytree(ROOT / "examples" / name, work / "example", ignore=BUILD_OUTPUT)
+
+
+def run_with_archive(command: str, project: Path, release: Path) -> None:
+    archive = for_this_machine(list(release.glob(ARCHIVES)))
+    run("tar", "-xzf", archive, "-C", project.parent)
+    path = f"PATH={project.parent / archive.name.removesuffix('.tar.gz')}:{os.environ['PATH']}"
+    run("env", path, *command.split(), cwd=project, timeout=COMPILE_SECONDS)
+
+
+def for_this_machine(packages: list[Path]) -> Path:
+    names = ("aarch64", "arm64") if platform.machine() in ("aarch64", "arm64") else ("x86_64",)
+    found = [
+        package
+        for package in packages
+        if any(name in package.name for name in names)
+        and ("linux" in package.name) == (sys.platform == "linux")
+    ]
+    expect(found, f"none of {[package.name for package in packages]} is for this machine")
+    return found[0]
 
 
 def check_debs(debs: list[Path], work: Path) -> None:
@@ -143,8 +207,11 @@ def check_crates(crates: list[Path], work: Path) -> None:
 
 
 CHECKS: dict[str, tuple[str, Callable[[list[Path], Path], None]]] = {
-    "archives": ("highwater-[0-9]*.tar.gz", check_archives),
+    "archives": (ARCHIVES, check_archives),
     "wheels": ("*.whl", check_wheels),
+    "npm": ("*.tgz", check_npm),
+    "java": ("highwater-junit-*.pom", check_java),
+    "go": ("highwater-go-*.zip", check_go),
     "deb": ("*.deb", check_debs),
     "images": ("highwater-image-*.tar.xz", check_images),
     "crates": ("*.crate", check_crates),
@@ -169,7 +236,8 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=CHECKS, default=list(CHECKS))
     options = parser.parse_args()
     directory = options.directory.resolve()
-    os.environ.pop("HIGHWATER_BROKER", None)
+    for variable in ("HIGHWATER_BROKER", "HIGHWATER_BIN", "PYTHONPATH", "PYTEST_PLUGINS"):
+        os.environ.pop(variable, None)
     check_sums(directory)
     for kind in options.only:
         pattern, check = CHECKS[kind]

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -32,5 +33,5 @@ def host_target() -> str:
 
 
 def version() -> str:
-    package = run("cargo", "tree", "--locked", "--package", "highwater", "--depth", "0")
-    return package.split()[1].removeprefix("v")
+    manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
+    return str(manifest["workspace"]["package"]["version"])
