@@ -158,11 +158,11 @@ def fixture(name: str, work: Path) -> None:
 
 
 def install() -> None:
-    """Also fills the caches of Go and Maven. Maven fetches JUnit's engine only for a real test."""
+    """Also fills the caches of Go and Maven. Skipping the tests would not fetch JUnit's engine."""
     prepare_python()
     for module in ("packaging/go", "examples/go"):
         run(["go", "test", "-c", "-o", os.devnull], cwd=ROOT / module)
-    run(["mvn", "--batch-mode", "install", "-Dtest=JsonTest"], cwd=ROOT / "packaging/java")
+    run(["mvn", "--batch-mode", "install", "-Dgroups=none"], cwd=ROOT / "packaging/java")
     with tempfile.TemporaryDirectory() as work:
         project = shutil.copytree(ROOT / "examples/java", Path(work, "java"))
         run(["mvn", "--batch-mode", "test", "-DskipTests"], cwd=project)
