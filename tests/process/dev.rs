@@ -355,7 +355,7 @@ fn a_failed_run_prints_the_report_and_a_strict_one_fails_if_it_skips_records() {
     let write = r#"echo a | "$0" produce t"#;
     let read = format!(r#"{write} && "$0" consume t --group g"#);
     let skip = format!(r#"{write} && "$0" group reset-offsets g --topic t --to-latest --execute"#);
-    let fail = format!("{read} && exit 3");
+    let fail = format!("{read}; exit 3");
     for (option, script, code, expected) in [
         ("--strict", &read, 0, ""),
         ("--brokers=1", &skip, 0, ""),
