@@ -39,8 +39,9 @@ pub enum ControlError {
     Invalid(String),
     #[error("{0}")]
     NotFound(String),
+    /// With the methods that the route has.
     #[error("the route does not have this method")]
-    WrongMethod,
+    WrongMethod(String),
     /// The request is valid, but not in the current state.
     #[error("{0}")]
     Conflict(String),
@@ -101,7 +102,10 @@ async fn call(
     let status = match error {
         ControlError::Invalid(_) => StatusCode::BAD_REQUEST,
         ControlError::NotFound(_) => StatusCode::NOT_FOUND,
-        ControlError::WrongMethod => StatusCode::METHOD_NOT_ALLOWED,
+        ControlError::WrongMethod(ref allowed) => {
+            let response = failure(StatusCode::METHOD_NOT_ALLOWED, &error.to_string());
+            return ([(header::ALLOW, allowed)], response).into_response();
+        }
         ControlError::Conflict(_) => StatusCode::CONFLICT,
         ControlError::TimedOut(_) => StatusCode::REQUEST_TIMEOUT,
         ControlError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -33,11 +33,12 @@ struct Control<'a> {
 fn execute(cluster: &TestCluster, request: &ControlRequest) -> Response {
     let path = Vec::from_iter(request.uri.path().split('/').skip(1));
     let Some(handler) = route(request.method.as_str(), &path) else {
-        let exists = ["GET", "POST", "DELETE"].iter().any(|method| route(method, &path).is_some());
-        return Err(match exists {
-            true => ControlError::WrongMethod,
-            false => ControlError::NotFound("no such route".to_owned()),
-        });
+        let mut allowed = vec!["GET", "HEAD", "POST", "DELETE"];
+        allowed.retain(|method| route(method, &path).is_some());
+        if allowed.is_empty() {
+            return Err(ControlError::NotFound("no such route".to_owned()));
+        }
+        return Err(ControlError::WrongMethod(allowed.join(",")));
     };
     if !request.method.is_safe() && request.uri.query().is_some_and(|query| !query.is_empty()) {
         let remedy = format!("fields go into a JSON body, and {ID_IN_PATH}");
@@ -47,6 +48,7 @@ fn execute(cluster: &TestCluster, request: &ControlRequest) -> Response {
 }
 
 fn route(method: &str, path: &[&str]) -> Option<fn(&Control) -> Response> {
+    let method = if method == "HEAD" { "GET" } else { method };
     Some(match (method, path) {
         ("GET", ["status"]) => status,
         ("POST", ["stop" | "crash" | "restart"]) => change_all_brokers,
