@@ -110,8 +110,7 @@ fn a_variable_turns_the_controls_on() {
     let mut run = image.command("./run");
     run.env("HIGHWATER_CONTROL", &controls).env("KAFKA_CREATE_TOPICS", "a:1:1");
     let _container = Container::start(&mut run);
-    let control =
-        |request, body| crate::dev::http(&controls, request, "host: localhost", body);
+    let control = |request, body| crate::dev::http(&controls, request, "host: localhost", body);
     assert_eq!(
         control("POST /records", r#"{"topic": "a", "records": [{"value": "kept"}]}"#).0,
         200
