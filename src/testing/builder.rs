@@ -140,7 +140,7 @@ impl TestBrokerBuilder {
     }
 
     /// Serves TLS, with a new certificate authority and a certificate for `localhost` and the
-    /// advertised hosts. [`TestBroker::client_settings`] trusts that authority, and has a client
+    /// advertised hosts. [`TestCluster::client_settings`] trusts that authority, and has a client
     /// certificate if `ssl.client.auth` is set.
     pub fn tls(mut self) -> Self {
         self.security.tls = true;
@@ -148,7 +148,7 @@ impl TestBrokerBuilder {
     }
 
     /// Requires a login, and creates a user for PLAIN and both SCRAM mechanisms. The first user is
-    /// that of [`TestBroker::client_settings`], and the super user if there is an authorizer.
+    /// that of [`TestCluster::client_settings`], and the super user if there is an authorizer.
     pub fn user(mut self, name: &str, password: &str) -> Self {
         self.security.users.push((name.to_owned(), password.to_owned().into()));
         self

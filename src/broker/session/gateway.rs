@@ -48,7 +48,7 @@ impl SessionFactory {
         self.broker.router.open_stream(broker).await
     }
 
-    /// Sends a request to the controller's [`SchemaIds::serve`](crate::session::SchemaIds::serve).
+    /// Sends a request to the controller's [`SchemaIds::serve`].
     /// Returns `None` if there is no response, although it may have taken effect.
     pub async fn call_registry(&self, body: Bytes) -> Option<Bytes> {
         self.broker.router.call_controller(CallRegistry { body }).await.ok()?
