@@ -9,7 +9,6 @@ RECORDING = ROOT / "compat" / "expected" / "cli" / "api-versions.txt"
 """Kafka's ApiVersions response, as `kafka-broker-api-versions.sh` printed it in the cli suite."""
 OLDEST_ACCEPTED = {"Produce": 3}
 """Both brokers advertise Produce from version 0, but reject versions below 3 (KAFKA-18659)."""
-INTER_BROKER = re.compile(r"\w+ShareGroupState(Summary)?")
 
 
 def advertised_by_kafka() -> dict[int, tuple[str, range]]:
@@ -33,7 +32,9 @@ def api_table(compared: set[str]) -> str:
         if lacking:
             missing.append(f"{name} {span(lacking)}" if ours else name)
         tested = [version for version in ours if f"{name} v{version}" in compared]
-        cells = [key, name, span(theirs), span(ours), status(name, theirs, lacking), span(tested)]
+        if not ours or list(theirs) == list(ours) == tested:
+            continue
+        cells = [key, name, span(theirs), span(ours), status(theirs, lacking), span(tested)]
         rows.append(f"| {' | '.join(map(str, cells))} |")
     return "\n".join([
         f"## APIs of Kafka {KAFKA}",
@@ -42,8 +43,8 @@ def api_table(compared: set[str]) -> str:
         f"{len(kafka)} APIs.",
         f"Highwater supports {len(kafka) - len(missing)} of them in every version.",
         f"[Missing](differences.md#missing-features): {', '.join(missing) or 'none'}.",
-        "The last column has the versions that pass the "
-        "[differential test](../../compat/suites/README.md#differential-test).",
+        "Every other API that is not in the table has [the same versions](apis.md) in both, and each passes "
+        "the [differential test](../../compat/suites/README.md#differential-test).",
         "",
         "| Key | API | Kafka | Highwater | Status | Compared with Kafka |",
         "|---|---|---|---|---|---|",
@@ -52,12 +53,10 @@ def api_table(compared: set[str]) -> str:
     ])
 
 
-def status(name: str, theirs: range, lacking: list[int]) -> str:
+def status(theirs: range, lacking: list[int]) -> str:
     if not theirs:
         return "supported; Kafka does not advertise it by default"
-    if not lacking:
-        return "supported"
-    return "**missing**; only brokers send it" if INTER_BROKER.fullmatch(name) else "**missing**"
+    return "**missing**" if lacking else "supported"
 
 
 def span(versions: range | list[int]) -> str:
