@@ -43,8 +43,9 @@ def api_table(compared: set[str]) -> str:
         f"{len(kafka)} APIs.",
         f"Highwater supports {len(kafka) - len(missing)} of them in every version.",
         f"[Missing](differences.md#missing-features): {', '.join(missing) or 'none'}.",
-        "Every other API that is not in the table has [the same versions](apis.md) in both, and each passes "
-        "the [differential test](../../compat/suites/README.md#differential-test).",
+        "Every other API that is not in the table has [the same versions](apis.md) in both, "
+        "and each passes the "
+        "[differential test](../../compat/suites/README.md#differential-test).",
         "",
         "| Key | API | Kafka | Highwater | Status | Compared with Kafka |",
         "|---|---|---|---|---|---|",
