@@ -162,7 +162,8 @@ def install() -> None:
     prepare_python()
     for module in ("packaging/go", "examples/go"):
         run(["go", "test", "-c", "-o", os.devnull], cwd=ROOT / module)
-    run(["mvn", "--batch-mode", "install", "-Dgroups=none"], cwd=ROOT / "packaging/java")
+    no_tests = ["-Dgroups=none", "-DfailIfNoTests=false"]
+    run(["mvn", "--batch-mode", "install", *no_tests], cwd=ROOT / "packaging/java")
     with tempfile.TemporaryDirectory() as work:
         project = shutil.copytree(ROOT / "examples/java", Path(work, "java"))
         run(["mvn", "--batch-mode", "test", "-DskipTests"], cwd=project)
