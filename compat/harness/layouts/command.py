@@ -3,7 +3,7 @@
 import argparse
 import sys
 
-from harness.layouts import dump, guard, removed_versions
+from harness.layouts import dump, guard
 from harness.layouts.rust import source_file
 from harness.tools import ROOT
 
@@ -11,7 +11,6 @@ TABLES = {
     "src/kafka/guard/generated/mod.rs": guard.table,
     "src/kafka/guard/generated/responses.rs": guard.response_table,
     "src/layouts/generated/mod.rs": dump.table,
-    "src/kafka/removed_versions/generated/mod.rs": removed_versions.table,
 }
 
 

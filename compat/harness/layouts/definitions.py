@@ -45,10 +45,6 @@ class Api:
     def request(self) -> schema.Message:
         return definitions("clients")[f"{self.name}Request"].message
 
-    @property
-    def response(self) -> schema.Message:
-        return definitions("clients")[f"{self.name}Response"].message
-
 
 def supported_apis() -> list[Api]:
     """Reads the source text, because a new row does not compile until its layout exists."""

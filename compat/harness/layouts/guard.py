@@ -2,7 +2,7 @@
 
 from harness.differential.schema import Field
 from harness.layouts.definitions import definitions, supported_apis
-from harness.layouts.rust import block, constant_name, has_last, layout_kind, snake_case, wrap
+from harness.layouts.rust import block, constant_name, has_last, snake_case, wrap
 
 GUARDED_RESPONSES = [
     "ListOffsets",
@@ -25,6 +25,12 @@ GUARDED_RESPONSES = [
 
 ENTITY_NAMES = {"topicName": "topic", "groupId": "group_id", "transactionalId": "transactional_id"}
 """The one name of the fields that Kafka's definitions mark with each `entityType`."""
+
+SIZES = {
+    "bool": 1, "int8": 1, "int16": 2, "uint16": 2, "int32": 4, "uint32": 4, "int64": 8,
+    "float64": 8, "uuid": 16,
+}
+"""The encoded bytes of the types with a fixed size."""
 
 
 def table() -> list[str]:
@@ -92,7 +98,15 @@ def entries(field: Field, oldest: int) -> list[str]:
         prefix = f"between({first}, {last}, " if first > oldest else f"until({last}, "
     else:
         prefix = f"since({first}, " if first > oldest else "always("
-    return wrap(f'{prefix}"{name}", ', layout_kind(field, struct(field, first)), "),")
+    return wrap(f'{prefix}"{name}", ', kind(field, first), "),")
+
+
+def kind(field: Field, first: int) -> list[str]:
+    if field.fields:
+        return block("Structs(&[" if field.is_array else "Optional(&[", struct(field, first), "])")
+    variable = {"string": "Text", "bytes": "Blob", "records": "Blob"}
+    value = variable.get(field.type) or f"Fixed({SIZES[field.type]})"
+    return [f"List(&{value})" if field.is_array else value]
 
 
 def refuse_tagged_arrays(parent: Field) -> None:

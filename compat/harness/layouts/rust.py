@@ -2,7 +2,7 @@
 
 import re
 
-from harness.differential.schema import Field, Versions
+from harness.differential.schema import Versions
 from harness.tools import KAFKA
 
 HEADER = f"""\
@@ -11,11 +11,6 @@ HEADER = f"""\
 // the Apache License, Version 2.0; see NOTICE.
 """
 COMMENT_COLUMN = 40
-SIZES = {
-    "bool": 1, "int8": 1, "int16": 2, "uint16": 2, "int32": 4, "uint32": 4, "int64": 8,
-    "float64": 8, "uuid": 16,
-}
-"""The encoded bytes of the types with a fixed size."""
 
 
 def source_file(lines: list[str]) -> str:
@@ -35,20 +30,6 @@ def wrap(prefix: str, value: list[str], suffix: str) -> list[str]:
     """Puts text before and after an expression of one or more lines."""
     lines = [prefix + value[0], *value[1:]]
     return [*lines[:-1], lines[-1] + suffix]
-
-
-def named(lines: list[str], field: Field) -> list[str]:
-    """Adds the field's name as a comment to the first line."""
-    return [f"{lines[0]}\t{snake_case(field.name)}", *lines[1:]]
-
-
-def layout_kind(field: Field, struct: list[str]) -> list[str]:
-    """The guard's `Kind` or the `Rule` that copies `field`. `struct` lists its own fields."""
-    if field.fields:
-        return block("Structs(&[" if field.is_array else "Optional(&[", struct, "])")
-    variable = {"string": "Text", "bytes": "Blob", "records": "Blob"}
-    value = variable.get(field.type) or f"Fixed({SIZES[field.type]})"
-    return [f"List(&{value})" if field.is_array else value]
 
 
 def has_last(versions: Versions) -> bool:

@@ -2,7 +2,7 @@
 //!
 //! A request of such a version passes the guard and admission like any other. It is then rewritten
 //! to the oldest current version and given to the API's handler, and the response is rewritten
-//! back. `compat/run layouts` generates the differences that are applied here. Only
+//! back. Both rewrites follow the guard's layouts, which give the versions of each field. Only
 //! ListOffsets has a handler of its own, because version 0 asks a different question. OffsetCommit
 //! v0 stored offsets in ZooKeeper; here they go to the group coordinator.
 //!
@@ -14,11 +14,10 @@ use highwater_types::wire::{Malformed, Reader, Writer};
 
 use crate::api_table::{Api, Route};
 use crate::codec::malformed;
+use crate::guard::{self, Field, Kind};
 use crate::handler::{Disconnect, Outcome, Response, ResponsePart};
 use crate::request::{Handler, HandlerResult, RequestContext};
 
-#[rustfmt::skip] // One field per line, with its name.
-mod generated;
 mod list_offsets;
 
 /// The longest response that is rewritten on an async thread.
@@ -34,51 +33,67 @@ pub(super) fn route(current: Route, version: i16) -> Option<Route> {
 fn handler(key: i16) -> Option<Handler> {
     Some(match key {
         2 => list_offsets::handle,
-        8 => |request| translate(8, generated::OFFSET_COMMIT, request),
-        9 => |request| translate(9, generated::OFFSET_FETCH, request),
-        19 => |request| translate(19, generated::CREATE_TOPICS, request),
-        20 => |request| translate(20, generated::DELETE_TOPICS, request),
-        23 => |request| translate(23, generated::OFFSET_FOR_LEADER_EPOCH, request),
-        27 => |request| translate(27, generated::WRITE_TXN_MARKERS, request),
-        29 => |request| translate(29, generated::DESCRIBE_ACLS, request),
-        30 => |request| translate(30, generated::CREATE_ACLS, request),
-        31 => |request| translate(31, generated::DELETE_ACLS, request),
-        32 => |request| translate(32, generated::DESCRIBE_CONFIGS, request),
-        34 => |request| translate(34, generated::ALTER_REPLICA_LOG_DIRS, request),
-        35 => |request| translate(35, generated::DESCRIBE_LOG_DIRS, request),
-        38 => |request| translate(38, generated::CREATE_DELEGATION_TOKEN, request),
-        39 => |request| translate(39, generated::RENEW_DELEGATION_TOKEN, request),
-        40 => |request| translate(40, generated::EXPIRE_DELEGATION_TOKEN, request),
-        41 => |request| translate(41, generated::DESCRIBE_DELEGATION_TOKEN, request),
+        8 => |request| translate(8, request),
+        9 => |request| translate(9, request),
+        19 => |request| translate(19, request),
+        20 => |request| translate(20, request),
+        23 => |request| translate(23, request),
+        27 => |request| translate(27, request),
+        29 => |request| translate(29, request),
+        30 => |request| translate(30, request),
+        31 => |request| translate(31, request),
+        32 => |request| translate(32, request),
+        34 => |request| translate(34, request),
+        35 => |request| translate(35, request),
+        38 => |request| translate(38, request),
+        39 => |request| translate(39, request),
+        40 => |request| translate(40, request),
+        41 => |request| translate(41, request),
         _ => return None,
     })
 }
 
-fn translate(key: i16, translations: &[Translation], mut request: RequestContext) -> HandlerResult {
+fn translate(key: i16, mut request: RequestContext) -> HandlerResult {
     let api = Api::find(key).expect("only supported APIs are translated");
-    let translation = translations.iter().find(|row| row.version == request.version);
-    let translation = translation.expect("every removed version has a row");
-    request.version = *api.versions.start();
-    // No removed version is flexible.
-    let is_flexible = api.is_flexible(request.version);
-    if let Some(rules) = translation.request {
-        request.body = rewrite(rules, Reader::new(&request.body, false), is_flexible)?.freeze();
+    let removed = request.version;
+    let current = *api.versions.start();
+    let upgrade = Rewrite { api, layout: api.request_layout(), from: removed, to: current };
+    if upgrade.is_needed() {
+        request.body = upgrade.copy_message(&request.body)?.freeze();
     }
+    request.version = current;
     let outcome = (api.handler)(request)?;
-    Ok(match translation.response {
-        Some(rules) => ResponseRewrite { rules, is_flexible }.attach(outcome),
-        None => outcome,
-    })
+    let layout = guard::response_layout(key).expect("every supported API has a layout");
+    let downgrade = Rewrite { api, layout, from: current, to: removed };
+    Ok(if downgrade.is_needed() { downgrade.attach(outcome) } else { outcome })
 }
 
+/// Converts a request or a response from one version to another.
 #[derive(Clone, Copy, Debug)]
-struct ResponseRewrite {
-    rules: &'static [Rule],
-    /// Whether the handler's response is in a flexible version.
-    is_flexible: bool,
+struct Rewrite {
+    api: &'static Api,
+    layout: &'static [Field],
+    from: i16,
+    to: i16,
 }
 
-impl ResponseRewrite {
+impl Rewrite {
+    /// False if both versions are encoded alike.
+    fn is_needed(self) -> bool {
+        self.api.is_flexible(self.from) != self.api.is_flexible(self.to)
+            || self.layout.iter().any(|field| self.changes(field))
+    }
+
+    fn changes(self, field: &Field) -> bool {
+        match field.kind {
+            Kind::Structs(fields) if field.is_in(self.from) && field.is_in(self.to) => {
+                fields.iter().any(|field| self.changes(field))
+            }
+            _ => field.is_in(self.from) != field.is_in(self.to),
+        }
+    }
+
+    /// Rewrites the response of `outcome`.
     fn attach(self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Ready(response) if response.len() <= INLINE_BYTES_MAX => {
@@ -107,74 +122,91 @@ impl ResponseRewrite {
         let [ResponsePart::Inline(body)] = &response.parts[..] else {
             unreachable!("only Fetch responses have several parts");
         };
-        let body: BytesMut = rewrite(self.rules, Reader::new(body, self.is_flexible), false)?;
+        let body = self.copy_message(body)?;
         Ok(match response.memory {
             Some(permit) => Response::from(body).with_permit(permit),
             None => Response::from(body),
         })
     }
-}
 
-#[derive(Debug)]
-struct Translation {
-    version: i16,
-    /// From this version to the oldest current one. `None` if the layouts are the same.
-    request: Option<&'static [Rule]>,
-    /// From the oldest current version to this one. `None` if the layouts are the same.
-    response: Option<&'static [Rule]>,
-}
+    /// Tagged fields are dropped.
+    fn copy_message(self, body: &[u8]) -> Result<BytesMut, Disconnect> {
+        let mut input = Reader::new(body, self.api.is_flexible(self.from));
+        let mut output = Writer::new(body.len(), self.api.is_flexible(self.to));
+        self.copy_struct(self.layout, &mut input, &mut output).map_err(malformed)?;
+        Ok(output.into_inner())
+    }
 
-/// What happens to the next field.
-#[derive(Debug)]
-enum Rule {
-    /// Copies this many bytes.
-    Fixed(usize),
-    /// Copies a nullable string.
-    Text,
-    /// Copies a nullable array of structs.
-    Structs(&'static [Rule]),
-    /// Copies a nullable array of plain values.
-    List(&'static Rule),
-    /// Omits what the rule would copy.
-    Omit(&'static Rule),
-    /// Inserts a field that the input lacks.
-    Insert(&'static [u8]),
-    /// Replaces a byte with whether it has this value.
-    Equals(u8),
-}
-
-/// Applies `rules` to the message in `input`. The output has compact lengths and empty tagged
-/// fields if `flexible` is set.
-fn rewrite(rules: &[Rule], mut input: Reader<'_>, flexible: bool) -> Result<BytesMut, Disconnect> {
-    let mut output = Writer::new(input.remaining(), flexible);
-    copy_struct(rules, &mut input, &mut output).map_err(malformed)?;
-    Ok(output.into_inner())
-}
-
-fn copy_struct(rules: &[Rule], from: &mut Reader<'_>, to: &mut Writer) -> Result<(), Malformed> {
-    rules.iter().try_for_each(|rule| copy(rule, from, to))?;
-    to.tag_count(0);
-    from.skip_tags()
-}
-
-fn copy(rule: &Rule, from: &mut Reader<'_>, to: &mut Writer) -> Result<(), Malformed> {
-    match rule {
-        Rule::Fixed(len) => to.raw(from.take(*len)?),
-        Rule::Text => to.text(from.nullable_text()?),
-        Rule::Structs(rules) => {
-            (0..copy_count(from, to)?).try_for_each(|_| copy_struct(rules, from, to))?;
+    fn copy_struct(
+        self,
+        fields: &[Field],
+        input: &mut Reader<'_>,
+        output: &mut Writer,
+    ) -> Result<(), Malformed> {
+        for field in fields {
+            match (field.is_in(self.from), field.is_in(self.to)) {
+                (true, true) => self.copy_value(&field.kind, input, output)?,
+                (true, false) => self.skip_value(&field.kind, input)?,
+                (false, true) => insert(field, *input, output)?,
+                (false, false) => {}
+            }
         }
-        Rule::List(rule) => (0..copy_count(from, to)?).try_for_each(|_| copy(rule, from, to))?,
-        Rule::Omit(rule) => copy(rule, from, &mut Writer::new(0, false))?,
-        Rule::Insert(bytes) => to.raw(bytes),
-        Rule::Equals(value) => to.raw(&[u8::from(from.byte()? == *value)]),
+        output.tag_count(0);
+        input.skip_tags()
+    }
+
+    fn copy_value(
+        self,
+        kind: &Kind,
+        input: &mut Reader<'_>,
+        output: &mut Writer,
+    ) -> Result<(), Malformed> {
+        match kind {
+            Kind::Fixed(len) => output.raw(input.take(*len)?),
+            Kind::Text => output.text(input.nullable_text()?),
+            Kind::Structs(fields) => {
+                for _ in 0..copy_count(input, output)? {
+                    self.copy_struct(fields, input, output)?;
+                }
+            }
+            Kind::List(element) => {
+                for _ in 0..copy_count(input, output)? {
+                    self.copy_value(element, input, output)?;
+                }
+            }
+            Kind::Blob | Kind::Optional(_) | Kind::Tags => {
+                unreachable!("no message that needs a rewrite has such a field")
+            }
+        }
+        Ok(())
+    }
+
+    fn skip_value(self, kind: &Kind, input: &mut Reader<'_>) -> Result<(), Malformed> {
+        let unchanged = Self { to: self.from, ..self };
+        unchanged.copy_value(kind, input, &mut Writer::new(0, false))
+    }
+}
+
+/// Writes a field that the input lacks: the default of Kafka's definition, except for `is_default`.
+fn insert(field: &Field, mut rest: Reader<'_>, output: &mut Writer) -> Result<(), Malformed> {
+    const LITERAL_PATTERN: u8 = 3;
+    const DEFAULT_CONFIG_SOURCE: u8 = 5;
+    match field.name {
+        "generation_id_or_member_epoch" | "current_leader_epoch" => output.int32(-1),
+        "retention_time_ms" => output.int64(-1),
+        "member_id" => output.text(Some("")),
+        "validate_only" | "include_synonyms" => output.raw(&[0]),
+        "pattern_type_filter" | "resource_pattern_type" => output.raw(&[LITERAL_PATTERN]),
+        // DescribeConfigs v1 replaced it with `config_source`, the next field of the input.
+        "is_default" => output.raw(&[u8::from(rest.byte()? == DEFAULT_CONFIG_SOURCE)]),
+        name => unreachable!("no rewrite inserts {name}"),
     }
     Ok(())
 }
 
 /// Every element consumes input, so a false count ends in an error and not in a long loop.
-fn copy_count(from: &mut Reader<'_>, to: &mut Writer) -> Result<usize, Malformed> {
-    let count = from.len()?;
-    to.len(count);
+fn copy_count(input: &mut Reader<'_>, output: &mut Writer) -> Result<usize, Malformed> {
+    let count = input.len()?;
+    output.len(count);
     Ok(count.unwrap_or(0))
 }
