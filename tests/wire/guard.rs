@@ -2,7 +2,7 @@
 //! generated decoder allocate memory for elements that are not in the request.
 
 use bytes::Bytes;
-use highwater_kafka::api_table::{Api, Body};
+use highwater_kafka::api_table::Api;
 use highwater_kafka::codec::decode_body;
 use highwater_kafka::codec::produce::ProduceRequest;
 use highwater_kafka::guard;
@@ -16,12 +16,10 @@ use crate::{captures, messages};
 /// Validates a body as the broker does before decoding it: with the guard, or with the API's
 /// specialized parser.
 fn admit(api: &Api, version: i16, body: Bytes) -> Result<(), Malformed> {
-    match api.body {
-        Body::Guarded(fields) => {
-            guard::check(fields, version, api.is_flexible(version), &body).map(|_| ())
-        }
-        Body::OwnReader => ProduceRequest::parse(body, version).map(|_| ()),
+    if api.name == "Produce" {
+        return ProduceRequest::parse(body, version).map(|_| ());
     }
+    guard::check(api.request_layout(), version, api.is_flexible(version), &body).map(|_| ())
 }
 
 /// The body of a captured request.

@@ -5,7 +5,7 @@
 use highwater_broker::mirror::{MirrorRequest, MirrorResponse};
 use highwater_broker::session::ApiRights;
 
-use super::{Access, Api, Body, Confirms, SentTo, Throttle, rights};
+use super::{Api, Confirms, SentTo, rights};
 use crate::codec::declared;
 use crate::guard::{Kind, always};
 use crate::request::{HandlerResult, RequestContext};
@@ -19,14 +19,12 @@ pub(super) static API: Api = Api {
     versions: 0..=0,
     advertised_from: 0,
     flexible_from: 0,
-    access: Access::Authenticated,
-    throttle: Throttle::Request,
-    body: Body::Guarded(&[
+    layout: &[
         always("command", Kind::Fixed(1)),
         always("patterns", Kind::List(&Kind::Text)),
         always("wait_ms", Kind::Fixed(4)),
         always("force", Kind::Fixed(1)),
-    ]),
+    ],
     sent_to: SentTo::AnyAddress,
     confirms: Confirms::Leadership,
     handler: handle,

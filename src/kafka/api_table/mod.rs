@@ -1,7 +1,7 @@
 //! The table of supported APIs. Request dispatch, the ApiVersions response,
 //! `docs/reference/apis.md` and `docs/reference/rights.md` are all derived from it.
 //!
-//! The API versions of Kafka's releases, for `highwater.advertised.release`.
+//! `releases.tsv` has the API versions of Kafka's releases, for `highwater.advertised.release`.
 
 mod mirror;
 pub mod page;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 
 pub use self::rows::APIS;
 use super::apis;
-use super::guard::{self, Field};
+use super::guard::Field;
 use super::handler::Outcome;
 use super::request::Handler;
 
@@ -34,46 +34,10 @@ pub struct Api {
     pub advertised_from: i16,
     /// The first version with compact lengths, tagged fields and the flexible headers (KIP-482).
     pub flexible_from: i16,
-    /// Whether the API needs authentication on a SASL listener.
-    pub access: Access,
-    /// The quota that the API is charged to, besides the request time. `Session` enforces it.
-    pub throttle: Throttle,
-    /// How the request body is validated before it is decoded.
-    pub body: Body,
+    pub(crate) layout: &'static [Field],
     pub(crate) sent_to: SentTo,
     pub(crate) confirms: Confirms,
     pub(crate) handler: Handler,
-}
-
-/// The authentication state that a request requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// Allowed before authentication.
-    Anyone,
-    /// Allowed only after authentication, if the listener requires it.
-    Authenticated,
-}
-
-/// The quota that a request counts against (Kafka's `QuotaType`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Throttle {
-    /// Bytes produced.
-    Produce,
-    /// Bytes fetched.
-    Fetch,
-    /// Request handler time.
-    Request,
-    /// Partitions created and deleted.
-    Mutation,
-}
-
-/// How a request body is validated before it is decoded.
-#[derive(Clone, Copy, Debug)]
-pub enum Body {
-    /// The guard validates the body against this layout before the handler runs.
-    Guarded(&'static [Field]),
-    /// The handler's own parser checks each count against the remaining bytes.
-    OwnReader,
 }
 
 /// The key of ApiVersions, which has its own rules for unsupported versions.
@@ -127,8 +91,6 @@ pub(crate) fn unsupported_api_versions() -> Outcome {
 }
 
 fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
-    /// `removed_versions` does not serve old fetches, which need message conversion.
-    const FETCH: i16 = 1;
     /// Version 0 of the share group APIs was a preview with other layouts.
     const SHARE_GROUPS: RangeInclusive<i16> = 76..=79;
     /// Clients use these as soon as they are advertised, which is useless without a subscription.
@@ -141,6 +103,7 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
         _ => api.advertised_range(),
     };
     let range = |api: &Api| match with_unstable(api) {
+        // `removed_versions` does not serve old fetches, which need message conversion.
         range if api.key == FETCH || SHARE_GROUPS.contains(&api.key) => range,
         range if has_removed_versions => range.with_min_version(0),
         range => range,
@@ -173,11 +136,9 @@ impl Api {
         matches!(self.key, FETCH | SHARE_FETCH)
     }
 
+    /// The fields of a request, against which the guard checks its body.
     pub fn request_layout(&self) -> &'static [Field] {
-        match self.body {
-            Body::Guarded(fields) => fields,
-            Body::OwnReader => guard::PRODUCE,
-        }
+        self.layout
     }
 
     /// Whether `version` has compact lengths and tagged fields.

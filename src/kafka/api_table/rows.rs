@@ -3,7 +3,7 @@
 use highwater_broker::session::ApiRights;
 
 use super::rights::{self, Rights};
-use super::{Access, Api, Body, Confirms, SentTo, Throttle, advertised_versions};
+use super::{Api, Confirms, SentTo, advertised_versions};
 use crate::request::{Handler, RequestContext};
 use crate::{apis, guard};
 
@@ -25,9 +25,8 @@ macro_rules! handler {
 
 /// Declares [`APIS`].
 ///
-/// By default an API is advertised from its first version, needs authentication, counts against
-/// the request quota, may be sent to any address, and confirms the broker's leadership. Its rights
-/// have no default.
+/// By default an API is advertised from its first version, may be sent to any address, and confirms
+/// the broker's leadership. Its rights have no default.
 macro_rules! api_table {
     ($(Api {
         key: $key:expr,
@@ -35,12 +34,10 @@ macro_rules! api_table {
         versions: $versions:expr,
         $(advertised_from: $advertised_from:expr,)?
         flexible_from: $flexible_from:expr,
-        $(access: $access:expr,)?
-        $(throttle: $throttle:expr,)?
         $(sent_to: $sent_to:expr,)?
         $(confirms: $confirms:expr,)?
         rights: $rights:expr,
-        body: $body:expr,
+        layout: $layout:expr,
         handle: $handler:expr,
     },)*) => {
         /// Every supported API, in ascending order of keys.
@@ -50,9 +47,7 @@ macro_rules! api_table {
             versions: $versions,
             advertised_from: first!($($advertised_from,)? *$versions.start()),
             flexible_from: $flexible_from,
-            access: first!($($access,)? Access::Authenticated),
-            throttle: first!($($throttle,)? Throttle::Request),
-            body: $body,
+            layout: $layout,
             sent_to: first!($($sent_to,)? SentTo::AnyAddress),
             confirms: first!($($confirms,)? Confirms::Leadership),
             handler: handler!($name, $rights, $handler),
@@ -71,11 +66,10 @@ api_table! {
         versions: 3..=13,
         advertised_from: 0,
         flexible_from: 9,
-        throttle: Throttle::Produce,
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Nothing,
         rights: rights::PRODUCE,
-        body: Body::OwnReader,
+        layout: guard::PRODUCE,
         handle: apis::produce::handle,
     },
     Api {
@@ -83,11 +77,10 @@ api_table! {
         name: "Fetch",
         versions: 4..=18,
         flexible_from: 12,
-        throttle: Throttle::Fetch,
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Nothing,
         rights: rights::FETCH,
-        body: Body::Guarded(guard::FETCH),
+        layout: guard::FETCH,
         handle: apis::fetch::handle,
     },
     Api {
@@ -97,7 +90,7 @@ api_table! {
         flexible_from: 6,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::LIST_OFFSETS,
-        body: Body::Guarded(guard::LIST_OFFSETS),
+        layout: guard::LIST_OFFSETS,
         handle: apis::list_offsets::handle,
     },
     Api {
@@ -106,7 +99,7 @@ api_table! {
         versions: 0..=13,
         flexible_from: 9,
         rights: rights::METADATA,
-        body: Body::Guarded(guard::METADATA),
+        layout: guard::METADATA,
         handle: apis::metadata::handle,
     },
     Api {
@@ -117,7 +110,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_COMMIT,
-        body: Body::Guarded(guard::OFFSET_COMMIT),
+        layout: guard::OFFSET_COMMIT,
         handle: apis::offset_commit::handle,
     },
     Api {
@@ -128,7 +121,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_FETCH,
-        body: Body::Guarded(guard::OFFSET_FETCH),
+        layout: guard::OFFSET_FETCH,
         handle: apis::offset_fetch::handle,
     },
     Api {
@@ -137,7 +130,7 @@ api_table! {
         versions: 0..=6,
         flexible_from: 3,
         rights: rights::FIND_COORDINATOR,
-        body: Body::Guarded(guard::FIND_COORDINATOR),
+        layout: guard::FIND_COORDINATOR,
         handle: apis::find_coordinator::handle,
     },
     Api {
@@ -148,7 +141,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
-        body: Body::Guarded(guard::JOIN_GROUP),
+        layout: guard::JOIN_GROUP,
         handle: apis::join_group::handle,
     },
     Api {
@@ -159,7 +152,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Heartbeat,
         rights: rights::READ_GROUP,
-        body: Body::Guarded(guard::HEARTBEAT),
+        layout: guard::HEARTBEAT,
         handle: apis::heartbeat::handle,
     },
     Api {
@@ -170,7 +163,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
-        body: Body::Guarded(guard::LEAVE_GROUP),
+        layout: guard::LEAVE_GROUP,
         handle: apis::leave_group::handle,
     },
     Api {
@@ -181,7 +174,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::READ_GROUP,
-        body: Body::Guarded(guard::SYNC_GROUP),
+        layout: guard::SYNC_GROUP,
         handle: apis::sync_group::handle,
     },
     Api {
@@ -192,7 +185,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::DESCRIBE_GROUP,
-        body: Body::Guarded(guard::DESCRIBE_GROUPS),
+        layout: guard::DESCRIBE_GROUPS,
         handle: apis::describe_groups::handle,
     },
     Api {
@@ -201,7 +194,7 @@ api_table! {
         versions: 0..=5,
         flexible_from: 3,
         rights: rights::LIST_GROUPS,
-        body: Body::Guarded(guard::LIST_GROUPS),
+        layout: guard::LIST_GROUPS,
         handle: apis::list_groups::handle,
     },
     Api {
@@ -209,10 +202,9 @@ api_table! {
         name: "SaslHandshake",
         versions: 0..=1,
         flexible_from: i16::MAX,
-        access: Access::Anyone,
         confirms: Confirms::Nothing,
         rights: rights::NONE,
-        body: Body::Guarded(guard::SASL_HANDSHAKE),
+        layout: guard::SASL_HANDSHAKE,
         handle: apis::sasl_handshake::handle,
     },
     Api {
@@ -220,10 +212,9 @@ api_table! {
         name: "ApiVersions",
         versions: 0..=5,
         flexible_from: 3,
-        access: Access::Anyone,
         confirms: Confirms::Nothing,
         rights: rights::NONE,
-        body: Body::Guarded(guard::API_VERSIONS),
+        layout: guard::API_VERSIONS,
         handle: |request| apis::api_versions::handle(request, advertised_versions),
     },
     Api {
@@ -231,9 +222,8 @@ api_table! {
         name: "CreateTopics",
         versions: 2..=7,
         flexible_from: 5,
-        throttle: Throttle::Mutation,
         rights: rights::CREATE_TOPICS,
-        body: Body::Guarded(guard::CREATE_TOPICS),
+        layout: guard::CREATE_TOPICS,
         handle: apis::create_topics::handle,
     },
     Api {
@@ -241,9 +231,8 @@ api_table! {
         name: "DeleteTopics",
         versions: 1..=6,
         flexible_from: 4,
-        throttle: Throttle::Mutation,
         rights: rights::DELETE_TOPICS,
-        body: Body::Guarded(guard::DELETE_TOPICS),
+        layout: guard::DELETE_TOPICS,
         handle: apis::delete_topics::handle,
     },
     Api {
@@ -253,7 +242,7 @@ api_table! {
         flexible_from: 2,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::DELETE_RECORDS,
-        body: Body::Guarded(guard::DELETE_RECORDS),
+        layout: guard::DELETE_RECORDS,
         handle: apis::delete_records::handle,
     },
     Api {
@@ -263,7 +252,7 @@ api_table! {
         flexible_from: 2,
         confirms: Confirms::Coordinator,
         rights: rights::INIT_PRODUCER_ID,
-        body: Body::Guarded(guard::INIT_PRODUCER_ID),
+        layout: guard::INIT_PRODUCER_ID,
         handle: apis::init_producer_id::handle,
     },
     Api {
@@ -273,7 +262,7 @@ api_table! {
         flexible_from: 4,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::OFFSET_FOR_LEADER_EPOCH,
-        body: Body::Guarded(guard::OFFSET_FOR_LEADER_EPOCH),
+        layout: guard::OFFSET_FOR_LEADER_EPOCH,
         handle: apis::offset_for_leader_epoch::handle,
     },
     Api {
@@ -284,7 +273,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::ADD_PARTITIONS_TO_TXN,
-        body: Body::Guarded(guard::ADD_PARTITIONS_TO_TXN),
+        layout: guard::ADD_PARTITIONS_TO_TXN,
         handle: apis::add_partitions_to_txn::handle,
     },
     Api {
@@ -295,7 +284,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::ADD_OFFSETS_TO_TXN,
-        body: Body::Guarded(guard::ADD_OFFSETS_TO_TXN),
+        layout: guard::ADD_OFFSETS_TO_TXN,
         handle: apis::add_offsets_to_txn::handle,
     },
     Api {
@@ -306,7 +295,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::END_TXN,
-        body: Body::Guarded(guard::END_TXN),
+        layout: guard::END_TXN,
         handle: apis::end_txn::handle,
     },
     Api {
@@ -316,7 +305,7 @@ api_table! {
         flexible_from: 1,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::WRITE_TXN_MARKERS,
-        body: Body::Guarded(guard::WRITE_TXN_MARKERS),
+        layout: guard::WRITE_TXN_MARKERS,
         handle: apis::write_txn_markers::handle,
     },
     Api {
@@ -327,7 +316,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::TXN_OFFSET_COMMIT,
-        body: Body::Guarded(guard::TXN_OFFSET_COMMIT),
+        layout: guard::TXN_OFFSET_COMMIT,
         handle: apis::txn_offset_commit::handle,
     },
     Api {
@@ -336,7 +325,7 @@ api_table! {
         versions: 1..=3,
         flexible_from: 2,
         rights: rights::DESCRIBE_CLUSTER,
-        body: Body::Guarded(guard::DESCRIBE_ACLS),
+        layout: guard::DESCRIBE_ACLS,
         handle: apis::describe_acls::handle,
     },
     Api {
@@ -345,7 +334,7 @@ api_table! {
         versions: 1..=3,
         flexible_from: 2,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::CREATE_ACLS),
+        layout: guard::CREATE_ACLS,
         handle: apis::create_acls::handle,
     },
     Api {
@@ -354,7 +343,7 @@ api_table! {
         versions: 1..=3,
         flexible_from: 2,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::DELETE_ACLS),
+        layout: guard::DELETE_ACLS,
         handle: apis::delete_acls::handle,
     },
     Api {
@@ -363,7 +352,7 @@ api_table! {
         versions: 1..=4,
         flexible_from: 4,
         rights: rights::DESCRIBE_CONFIGS,
-        body: Body::Guarded(guard::DESCRIBE_CONFIGS),
+        layout: guard::DESCRIBE_CONFIGS,
         handle: apis::describe_configs::handle,
     },
     Api {
@@ -372,7 +361,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 2,
         rights: rights::ALTER_CONFIGS,
-        body: Body::Guarded(guard::ALTER_CONFIGS),
+        layout: guard::ALTER_CONFIGS,
         handle: apis::alter_configs::handle,
     },
     Api {
@@ -381,7 +370,7 @@ api_table! {
         versions: 1..=2,
         flexible_from: 2,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::ALTER_REPLICA_LOG_DIRS),
+        layout: guard::ALTER_REPLICA_LOG_DIRS,
         handle: apis::alter_replica_log_dirs::handle,
     },
     Api {
@@ -390,7 +379,7 @@ api_table! {
         versions: 1..=5,
         flexible_from: 2,
         rights: rights::DESCRIBE_CLUSTER,
-        body: Body::Guarded(guard::DESCRIBE_LOG_DIRS),
+        layout: guard::DESCRIBE_LOG_DIRS,
         handle: apis::describe_log_dirs::handle,
     },
     Api {
@@ -398,10 +387,9 @@ api_table! {
         name: "SaslAuthenticate",
         versions: 0..=2,
         flexible_from: 2,
-        access: Access::Anyone,
         confirms: Confirms::Nothing,
         rights: rights::NONE,
-        body: Body::Guarded(guard::SASL_AUTHENTICATE),
+        layout: guard::SASL_AUTHENTICATE,
         handle: apis::sasl_authenticate::handle,
     },
     Api {
@@ -409,9 +397,8 @@ api_table! {
         name: "CreatePartitions",
         versions: 0..=3,
         flexible_from: 2,
-        throttle: Throttle::Mutation,
         rights: rights::CREATE_PARTITIONS,
-        body: Body::Guarded(guard::CREATE_PARTITIONS),
+        layout: guard::CREATE_PARTITIONS,
         handle: apis::create_partitions::handle,
     },
     Api {
@@ -420,7 +407,7 @@ api_table! {
         versions: 1..=3,
         flexible_from: 2,
         rights: rights::CREATE_DELEGATION_TOKEN,
-        body: Body::Guarded(guard::CREATE_DELEGATION_TOKEN),
+        layout: guard::CREATE_DELEGATION_TOKEN,
         handle: apis::create_delegation_token::handle,
     },
     Api {
@@ -429,7 +416,7 @@ api_table! {
         versions: 1..=2,
         flexible_from: 2,
         rights: rights::CHANGE_DELEGATION_TOKEN,
-        body: Body::Guarded(guard::RENEW_DELEGATION_TOKEN),
+        layout: guard::RENEW_DELEGATION_TOKEN,
         handle: apis::renew_delegation_token::handle,
     },
     Api {
@@ -438,7 +425,7 @@ api_table! {
         versions: 1..=2,
         flexible_from: 2,
         rights: rights::CHANGE_DELEGATION_TOKEN,
-        body: Body::Guarded(guard::EXPIRE_DELEGATION_TOKEN),
+        layout: guard::EXPIRE_DELEGATION_TOKEN,
         handle: apis::expire_delegation_token::handle,
     },
     Api {
@@ -447,7 +434,7 @@ api_table! {
         versions: 1..=3,
         flexible_from: 2,
         rights: rights::DESCRIBE_DELEGATION_TOKEN,
-        body: Body::Guarded(guard::DESCRIBE_DELEGATION_TOKEN),
+        layout: guard::DESCRIBE_DELEGATION_TOKEN,
         handle: apis::describe_delegation_token::handle,
     },
     Api {
@@ -458,7 +445,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::DELETE_GROUPS,
-        body: Body::Guarded(guard::DELETE_GROUPS),
+        layout: guard::DELETE_GROUPS,
         handle: apis::delete_groups::handle,
     },
     Api {
@@ -467,7 +454,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 2,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::ELECT_LEADERS),
+        layout: guard::ELECT_LEADERS,
         handle: apis::elect_leaders::handle,
     },
     Api {
@@ -476,7 +463,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 1,
         rights: rights::ALTER_CONFIGS,
-        body: Body::Guarded(guard::INCREMENTAL_ALTER_CONFIGS),
+        layout: guard::INCREMENTAL_ALTER_CONFIGS,
         handle: apis::incremental_alter_configs::handle,
     },
     Api {
@@ -485,7 +472,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::ALTER_PARTITION_REASSIGNMENTS),
+        layout: guard::ALTER_PARTITION_REASSIGNMENTS,
         handle: apis::alter_partition_reassignments::handle,
     },
     Api {
@@ -494,7 +481,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::DESCRIBE_CLUSTER,
-        body: Body::Guarded(guard::LIST_PARTITION_REASSIGNMENTS),
+        layout: guard::LIST_PARTITION_REASSIGNMENTS,
         handle: apis::list_partition_reassignments::handle,
     },
     Api {
@@ -505,7 +492,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_DELETE,
-        body: Body::Guarded(guard::OFFSET_DELETE),
+        layout: guard::OFFSET_DELETE,
         handle: apis::offset_delete::handle,
     },
     Api {
@@ -514,7 +501,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 1,
         rights: rights::DESCRIBE_CLIENT_QUOTAS,
-        body: Body::Guarded(guard::DESCRIBE_CLIENT_QUOTAS),
+        layout: guard::DESCRIBE_CLIENT_QUOTAS,
         handle: apis::describe_client_quotas::handle,
     },
     Api {
@@ -523,7 +510,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 1,
         rights: rights::ALTER_CLIENT_QUOTAS,
-        body: Body::Guarded(guard::ALTER_CLIENT_QUOTAS),
+        layout: guard::ALTER_CLIENT_QUOTAS,
         handle: apis::alter_client_quotas::handle,
     },
     Api {
@@ -532,7 +519,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::DESCRIBE_CLUSTER,
-        body: Body::Guarded(guard::DESCRIBE_USER_SCRAM_CREDENTIALS),
+        layout: guard::DESCRIBE_USER_SCRAM_CREDENTIALS,
         handle: apis::describe_user_scram_credentials::handle,
     },
     Api {
@@ -541,7 +528,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::ALTER_USER_SCRAM_CREDENTIALS),
+        layout: guard::ALTER_USER_SCRAM_CREDENTIALS,
         handle: apis::alter_user_scram_credentials::handle,
     },
     Api {
@@ -550,7 +537,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 0,
         rights: rights::DESCRIBE_CLUSTER,
-        body: Body::Guarded(guard::DESCRIBE_QUORUM),
+        layout: guard::DESCRIBE_QUORUM,
         handle: apis::describe_quorum::handle,
     },
     Api {
@@ -559,7 +546,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::UPDATE_FEATURES),
+        layout: guard::UPDATE_FEATURES,
         handle: apis::update_features::handle,
     },
     Api {
@@ -568,7 +555,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 0,
         rights: rights::NONE,
-        body: Body::Guarded(guard::DESCRIBE_CLUSTER),
+        layout: guard::DESCRIBE_CLUSTER,
         handle: apis::describe_cluster::handle,
     },
     Api {
@@ -578,7 +565,7 @@ api_table! {
         flexible_from: 0,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::DESCRIBE_PRODUCERS,
-        body: Body::Guarded(guard::DESCRIBE_PRODUCERS),
+        layout: guard::DESCRIBE_PRODUCERS,
         handle: apis::describe_producers::handle,
     },
     Api {
@@ -587,7 +574,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::UNREGISTER_BROKER),
+        layout: guard::UNREGISTER_BROKER,
         handle: apis::unregister_broker::handle,
     },
     Api {
@@ -598,7 +585,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::DESCRIBE_TRANSACTIONS,
-        body: Body::Guarded(guard::DESCRIBE_TRANSACTIONS),
+        layout: guard::DESCRIBE_TRANSACTIONS,
         handle: apis::describe_transactions::handle,
     },
     Api {
@@ -607,7 +594,7 @@ api_table! {
         versions: 0..=2,
         flexible_from: 0,
         rights: rights::LIST_TRANSACTIONS,
-        body: Body::Guarded(guard::LIST_TRANSACTIONS),
+        layout: guard::LIST_TRANSACTIONS,
         handle: apis::list_transactions::handle,
     },
     Api {
@@ -618,7 +605,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Heartbeat,
         rights: rights::CONSUMER_GROUP_HEARTBEAT,
-        body: Body::Guarded(guard::CONSUMER_GROUP_HEARTBEAT),
+        layout: guard::CONSUMER_GROUP_HEARTBEAT,
         handle: apis::consumer_group_heartbeat::handle,
     },
     Api {
@@ -629,7 +616,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::CONSUMER_GROUP_DESCRIBE,
-        body: Body::Guarded(guard::CONSUMER_GROUP_DESCRIBE),
+        layout: guard::CONSUMER_GROUP_DESCRIBE,
         handle: apis::consumer_group_describe::handle,
     },
     Api {
@@ -639,7 +626,7 @@ api_table! {
         flexible_from: 0,
         confirms: Confirms::Nothing,
         rights: rights::NONE,
-        body: Body::Guarded(guard::GET_TELEMETRY_SUBSCRIPTIONS),
+        layout: guard::GET_TELEMETRY_SUBSCRIPTIONS,
         handle: apis::get_telemetry_subscriptions::handle,
     },
     Api {
@@ -649,7 +636,7 @@ api_table! {
         flexible_from: 0,
         confirms: Confirms::Nothing,
         rights: rights::NONE,
-        body: Body::Guarded(guard::PUSH_TELEMETRY),
+        layout: guard::PUSH_TELEMETRY,
         handle: apis::push_telemetry::handle,
     },
     Api {
@@ -658,7 +645,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 0,
         rights: rights::LIST_CONFIG_RESOURCES,
-        body: Body::Guarded(guard::LIST_CONFIG_RESOURCES),
+        layout: guard::LIST_CONFIG_RESOURCES,
         handle: apis::list_config_resources::handle,
     },
     Api {
@@ -667,7 +654,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::DESCRIBE_TOPIC_PARTITIONS,
-        body: Body::Guarded(guard::DESCRIBE_TOPIC_PARTITIONS),
+        layout: guard::DESCRIBE_TOPIC_PARTITIONS,
         handle: apis::describe_topic_partitions::handle,
     },
     Api {
@@ -678,7 +665,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Heartbeat,
         rights: rights::SHARE_GROUP_HEARTBEAT,
-        body: Body::Guarded(guard::SHARE_GROUP_HEARTBEAT),
+        layout: guard::SHARE_GROUP_HEARTBEAT,
         handle: apis::share_group_heartbeat::handle,
     },
     Api {
@@ -689,7 +676,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::CONSUMER_GROUP_DESCRIBE,
-        body: Body::Guarded(guard::SHARE_GROUP_DESCRIBE),
+        layout: guard::SHARE_GROUP_DESCRIBE,
         handle: apis::share_group_describe::handle,
     },
     Api {
@@ -697,11 +684,10 @@ api_table! {
         name: "ShareFetch",
         versions: 1..=2,
         flexible_from: 0,
-        throttle: Throttle::Fetch,
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Nothing,
         rights: rights::SHARE_RECORDS,
-        body: Body::Guarded(guard::SHARE_FETCH),
+        layout: guard::SHARE_FETCH,
         handle: apis::share_fetch::handle,
     },
     Api {
@@ -712,7 +698,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Nothing,
         rights: rights::SHARE_RECORDS,
-        body: Body::Guarded(guard::SHARE_ACKNOWLEDGE),
+        layout: guard::SHARE_ACKNOWLEDGE,
         handle: apis::share_acknowledge::handle,
     },
     Api {
@@ -721,7 +707,7 @@ api_table! {
         versions: 0..=1,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::ADD_RAFT_VOTER),
+        layout: guard::ADD_RAFT_VOTER,
         handle: apis::add_raft_voter::handle,
     },
     Api {
@@ -730,7 +716,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::REMOVE_RAFT_VOTER),
+        layout: guard::REMOVE_RAFT_VOTER,
         handle: apis::remove_raft_voter::handle,
     },
     Api {
@@ -741,7 +727,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Heartbeat,
         rights: rights::STREAMS_GROUP_HEARTBEAT,
-        body: Body::Guarded(guard::STREAMS_GROUP_HEARTBEAT),
+        layout: guard::STREAMS_GROUP_HEARTBEAT,
         handle: apis::streams_group_heartbeat::handle,
     },
     Api {
@@ -752,7 +738,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::STREAMS_GROUP_DESCRIBE,
-        body: Body::Guarded(guard::STREAMS_GROUP_DESCRIBE),
+        layout: guard::STREAMS_GROUP_DESCRIBE,
         handle: apis::streams_group_describe::handle,
     },
     Api {
@@ -763,7 +749,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_FETCH,
-        body: Body::Guarded(guard::DESCRIBE_SHARE_GROUP_OFFSETS),
+        layout: guard::DESCRIBE_SHARE_GROUP_OFFSETS,
         handle: apis::describe_share_group_offsets::handle,
     },
     Api {
@@ -774,7 +760,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_COMMIT,
-        body: Body::Guarded(guard::ALTER_SHARE_GROUP_OFFSETS),
+        layout: guard::ALTER_SHARE_GROUP_OFFSETS,
         handle: apis::alter_share_group_offsets::handle,
     },
     Api {
@@ -785,7 +771,7 @@ api_table! {
         sent_to: SentTo::AdvertisedAddress,
         confirms: Confirms::Coordinator,
         rights: rights::OFFSET_DELETE,
-        body: Body::Guarded(guard::DELETE_SHARE_GROUP_OFFSETS),
+        layout: guard::DELETE_SHARE_GROUP_OFFSETS,
         handle: apis::delete_share_group_offsets::handle,
     },
     Api {
@@ -795,7 +781,7 @@ api_table! {
         flexible_from: 0,
         sent_to: SentTo::AdvertisedAddress,
         rights: rights::READ_GROUP,
-        body: Body::Guarded(guard::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE),
+        layout: guard::STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
         handle: apis::streams_group_topology_description_update::handle,
     },
     Api {
@@ -804,7 +790,7 @@ api_table! {
         versions: 0..=0,
         flexible_from: 0,
         rights: rights::ALTER_CLUSTER,
-        body: Body::Guarded(guard::UNREGISTER_CONTROLLER),
+        layout: guard::UNREGISTER_CONTROLLER,
         handle: apis::unregister_controller::handle,
     },
 }

@@ -2,7 +2,7 @@ use highwater_types::wire::{Reader, Writer};
 use proptest::prelude::*;
 
 use super::{DESCRIBE_GROUPS, Weights, measure, with_valid_text};
-use crate::api_table::{APIS, Body};
+use crate::api_table::APIS;
 
 const WEIGHTS: Weights = Weights { element: 512, number: 16, text_byte: 8 };
 
@@ -39,7 +39,7 @@ proptest! {
         body in prop::collection::vec(prop_oneof![4 => 0..4_u8, 1 => any::<u8>()], 0..120),
     ) {
         for api in APIS {
-            let Body::Guarded(fields) = api.body else { continue };
+            let fields = api.request_layout();
             let version = *api.versions.end();
             let flexible = api.is_flexible(version);
             let weigh = |body: &[u8]| measure(fields, version, flexible, body, WEIGHTS, usize::MAX);

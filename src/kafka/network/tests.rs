@@ -27,7 +27,7 @@ use super::close_reason::CloseReason;
 use super::connection::Connection;
 use super::control::{ShutdownMode, ShutdownSignal};
 use super::frame::READ_BYTES;
-use crate::api_table::{Access, Api, Body, Confirms, SentTo, Throttle};
+use crate::api_table::{Api, Confirms, SentTo};
 use crate::handler::{Disconnect, Outcome, Peer, Response, ResponsePart};
 use crate::request::Handler;
 
@@ -53,9 +53,7 @@ const fn row(key: i16, handler: Handler) -> Api {
         versions: 0..=0,
         advertised_from: 0,
         flexible_from: 1,
-        access: Access::Anyone,
-        throttle: Throttle::Request,
-        body: Body::Guarded(&[]),
+        layout: &[],
         sent_to: SentTo::AnyAddress,
         confirms: if key == SERIAL { Confirms::Coordinator } else { Confirms::Nothing },
         handler,

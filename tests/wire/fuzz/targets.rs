@@ -7,7 +7,7 @@ use highwater_config::{
     parse_properties,
 };
 use highwater_coordinator::{records as group_records, transactions as transaction_records};
-use highwater_kafka::api_table::{Api, Body};
+use highwater_kafka::api_table::Api;
 use highwater_kafka::codec::produce::ProduceRequest;
 use highwater_kafka::guard;
 use highwater_log::{BatchRules, validate_batch, validate_batch_inline};
@@ -347,8 +347,9 @@ fn supported_request(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
 /// A request that passes the guard must decode in bounded memory.
 pub fn request_body(input: &[u8]) -> Allowance {
     if let Some((api, version, body)) = supported_request(input)
-        && let Body::Guarded(fields) = api.body
-        && guard::check(fields, version, api.is_flexible(version), body).is_ok()
+        // The broker does not give Produce to the generated decoder.
+        && api.name != "Produce"
+        && guard::check(api.request_layout(), version, api.is_flexible(version), body).is_ok()
     {
         let _ = messages::request(api.key, version, Bytes::copy_from_slice(body));
     }
