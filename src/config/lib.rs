@@ -77,7 +77,7 @@ pub use properties::{
 pub use setting::units::{parse_bytes, parse_duration, parse_millis, without_unit};
 pub use setting::valid::Valid;
 pub use setting::value::{InvalidValue, Value};
-pub use setting::{Importance, Kind, Scope, Setting, Status, Update, trim_value};
+pub use setting::{Kind, Scope, Setting, Status, Update, trim_value};
 pub use text::{
     EncodingError, UNDECODED, decode_commented_text, decode_text, decode_text_lossy, read_text_file,
 };

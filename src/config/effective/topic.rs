@@ -91,7 +91,6 @@ pub struct TopicSettings {
     pub message_timestamp_after_max_ms: i64,
     pub min_cleanable_dirty_ratio: f64,
     pub min_compaction_lag_ms: i64,
-    pub min_insync_replicas: i32,
     pub retention_bytes: i64,
     pub retention_ms: i64,
     /// The age of a segment is that of its last append, if that is later than its timestamps.
@@ -135,7 +134,6 @@ impl TopicSettings {
             message_timestamp_after_max_ms: lookup.number("message.timestamp.after.max.ms"),
             min_cleanable_dirty_ratio: lookup.double("min.cleanable.dirty.ratio"),
             min_compaction_lag_ms: lookup.number("min.compaction.lag.ms"),
-            min_insync_replicas: lookup.int("min.insync.replicas"),
             retention_bytes: lookup.number("retention.bytes"),
             retention_ms: lookup.number("retention.ms"),
             retention_counts_from_append: lookup.retention_counts_from_append(),

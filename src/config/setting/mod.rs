@@ -18,8 +18,6 @@ pub struct Setting {
     /// The default with `highwater.defaults=kafka`, which differs only where Kafka's is unsafe.
     pub kafka_default: Option<&'static str>,
     pub valid: Valid,
-    /// Kafka's importance rating.
-    pub importance: Importance,
     pub scope: Scope,
     pub status: Status,
     /// One or two sentences, without markup.
@@ -50,14 +48,6 @@ pub enum Kind {
     /// Milliseconds, optionally with a suffix such as `s` (`highwater.` only); a `Long` for
     /// clients.
     Millis,
-}
-
-/// Kafka's `ConfigDef.Importance`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Importance {
-    High,
-    Medium,
-    Low,
 }
 
 /// Where a setting can be set.
@@ -156,18 +146,17 @@ impl Kind {
 }
 
 /// Rows of broker settings:
-/// `"name": Kind = default, accepted values, Importance, update, status => "doc";`
+/// `"name": Kind = default, accepted values, update, status => "doc";`
 ///
 /// Where Kafka's default is unsafe, the default is a pair: `(ours, Kafka's)`.
 macro_rules! settings {
-    ($($name:literal: $kind:ident = $default:tt, $valid:expr, $importance:ident, $update:ident, $status:ident => $doc:expr;)*) => {
+    ($($name:literal: $kind:ident = $default:tt, $valid:expr, $update:ident, $status:ident => $doc:expr;)*) => {
         &[$(Setting {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
             kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
-            importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Broker(crate::setting::update!($update)),
             status: crate::setting::status!($status),
             doc: $doc,
@@ -176,16 +165,15 @@ macro_rules! settings {
 }
 
 /// Rows of topic settings:
-/// `"name": Kind = default, accepted values, Importance, [broker synonyms], status => "doc";`
+/// `"name": Kind = default, accepted values, [broker synonyms], status => "doc";`
 macro_rules! topic_settings {
-    ($($name:literal: $kind:ident = $default:tt, $valid:expr, $importance:ident, [$($synonym:literal),*], $status:ident => $doc:expr;)*) => {
+    ($($name:literal: $kind:ident = $default:tt, $valid:expr, [$($synonym:literal),*], $status:ident => $doc:expr;)*) => {
         &[$(Setting {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
             kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
-            importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Topic { synonyms: &[$($synonym),*] },
             status: crate::setting::status!($status),
             doc: $doc,
@@ -195,14 +183,13 @@ macro_rules! topic_settings {
 
 /// Rows of group settings, in the same format as those of topics.
 macro_rules! group_settings {
-    ($($name:literal: $kind:ident = $default:tt, $valid:expr, $importance:ident, [$($synonym:literal)?], $status:ident => $doc:expr;)*) => {
+    ($($name:literal: $kind:ident = $default:tt, $valid:expr, [$($synonym:literal)?], $status:ident => $doc:expr;)*) => {
         &[$(Setting {
             name: $name,
             kind: crate::setting::Kind::$kind,
             default: crate::setting::default!($default),
             kafka_default: crate::setting::kafka_default!($default),
             valid: $valid,
-            importance: crate::setting::Importance::$importance,
             scope: crate::setting::Scope::Group { synonyms: &[$($synonym)?] },
             status: crate::setting::status!($status),
             doc: $doc,

@@ -1,8 +1,8 @@
 //! The table of settings: every non-internal key of Apache Kafka 4.4, and Highwater's own.
 //!
-//! Names, types, defaults, bounds, importance and update modes match Kafka's `ConfigDef`s. The
-//! descriptions state what a setting does in Highwater. The rows drive parsing, DescribeConfigs,
-//! the validation of AlterConfigs, `docs/reference/configs.md` and `highwater config`.
+//! Names, types, defaults, bounds and update modes match Kafka's `ConfigDef`s. The descriptions
+//! state what a setting does in Highwater. The rows drive parsing, DescribeConfigs, the validation
+//! of AlterConfigs, `docs/reference/configs.md` and `highwater config`.
 
 mod client_metrics;
 mod cluster;
