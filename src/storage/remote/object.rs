@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_env::File;
-use highwater_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::cache::{BLOCK_BYTES, Block, BlockCache, is_cache_miss, may_wait};
@@ -153,28 +152,4 @@ impl File for ObjectFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.range.end - self.range.start)
     }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
-        read_only()
-    }
-
-    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
-        read_only()
-    }
-}
-
-fn read_only() -> io::Result<()> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
