@@ -1,4 +1,4 @@
-//! DescribeGroups, ConsumerGroupDescribe and ListGroups, for groups of every type.
+//! DescribeGroups, ConsumerGroupDescribe and the overview for metrics, for groups of every type.
 
 use highwater_types::error_code::ErrorCode;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -6,10 +6,7 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::protocol::StrBytes;
 
 use super::commands::text;
-use super::{
-    GroupFilter, GroupKind, GroupReply, GroupShard, GroupSummary, GroupTurn, GroupsHard, classic,
-    consumer,
-};
+use super::{GroupKind, GroupReply, GroupShard, GroupTurn, GroupsHard, classic, consumer};
 use crate::GroupId;
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
@@ -68,18 +65,6 @@ pub(super) fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGr
         .with_group_id(text(group.as_str()).into())
         .with_error_code(ErrorCode::GroupIdNotFound.number())
         .with_error_message(Some(message(group, reason)))
-}
-
-/// ListGroups. An unknown state or type in a filter matches nothing.
-pub(super) fn list(
-    shard: &GroupShard,
-    hard: &GroupsHard,
-    states: &[String],
-    types: &[String],
-) -> GroupReply {
-    let filter = GroupFilter::new(states, types);
-    let wanted = shard.summaries(hard).filter(|group| filter.matches(group));
-    GroupReply::List(wanted.map(GroupSummary::to_listed_group).collect())
 }
 
 /// Every group with its committed offsets, for metrics.

@@ -47,7 +47,6 @@ pub(super) fn grows(shard: &GroupShard, hard: &GroupsHard, command: &GroupComman
         | Command::DeleteGroup(_)
         | Command::DescribeClassic { .. }
         | Command::DescribeConsumer(_)
-        | Command::List { .. }
         | Command::Overview => false,
     }
 }

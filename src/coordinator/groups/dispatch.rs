@@ -140,10 +140,9 @@ impl Machine for GroupShard {
             }
             GroupCommand::Share(command) => self.share.is_slow(&hard.share, command),
             GroupCommand::Streams(command) => self.streams.is_slow(&hard.streams, command),
-            GroupCommand::List { .. }
-            | GroupCommand::Overview
-            | GroupCommand::RewindOffsets(_)
-            | GroupCommand::Mirror(_) => true,
+            GroupCommand::Overview | GroupCommand::RewindOffsets(_) | GroupCommand::Mirror(_) => {
+                true
+            }
             _ => false,
         }
     }
@@ -200,7 +199,6 @@ impl GroupShard {
             Command::DescribeConsumer(group) => {
                 Reply::DescribeConsumer(admin::describe_consumer(self, turn, &group))
             }
-            Command::List { states, types } => admin::list(self, turn.hard(), &states, &types),
             Command::Overview => admin::overview(self, turn.hard()),
             Command::RewindOffsets(ends) => {
                 offsets::rewind(self, turn, &ends);

@@ -47,7 +47,6 @@ use highwater_types::{PartitionIndex, ProducerId, Timestamp, TopicName, Transact
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
@@ -244,12 +243,6 @@ commands! {
             group: GroupId,
         } -> DescribedGroup,
         DescribeConsumer(GroupId) -> DescribedConsumerGroup,
-        List {
-            /// Lower-case state names; empty matches all states.
-            states: Vec<String>,
-            /// Lower-case type names; empty matches all types.
-            types: Vec<String>,
-        } -> Vec<ListedGroup>,
         /// Lists every group that can have offsets, with its member count and offsets, for metrics.
         Overview -> Vec<GroupOverview>,
         Share(ShareGroupCommand) -> ShareGroupReply,
@@ -287,7 +280,6 @@ impl GroupCommand {
             | Self::DescribeConsumer(group) => return Some(group.to_string().into()),
             Self::TransactionVerified { .. }
             | Self::EndTransaction(_)
-            | Self::List { .. }
             | Self::Overview
             | Self::RewindOffsets(_)
             | Self::Mirror(_)

@@ -221,9 +221,6 @@ fn admin_requests() -> Vec<GroupCommand> {
             all.push(Command::DeleteOffsets(request));
         }
     }
-    let states = vec!["nonsense".to_owned(), String::new()];
-    all.push(Command::List { states: states.clone(), types: Vec::new() });
-    all.push(Command::List { states: Vec::new(), types: states });
     all
 }
 
@@ -329,7 +326,7 @@ fn rejection(reply: &GroupReply) -> Option<ErrorCode> {
         GroupReply::DeleteGroup(response) => vec![response.error_code],
         GroupReply::DescribeClassic(response) => vec![response.error_code],
         GroupReply::DescribeConsumer(response) => vec![response.error_code],
-        GroupReply::List(_) | GroupReply::Overview(_) => Vec::new(),
+        GroupReply::Overview(_) => Vec::new(),
         other => panic!("{other:?}"),
     };
     let first = error_of(*codes.first()?)?;

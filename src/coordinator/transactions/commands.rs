@@ -36,7 +36,6 @@ commands! {
             partitions: Vec<TopicPartition>,
         },
         Describe(TransactionalId) -> Result<TransactionDescription, TransactionError>,
-        List(ListFilter) -> Vec<TransactionListing>,
         /// Lists every ongoing or prepared transaction of this shard, for metrics.
         Overview -> Vec<TransactionOverview>,
     }
@@ -92,13 +91,6 @@ pub struct TransactionDescription {
     pub start: Timestamp,
     pub producer: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TransactionListing {
-    pub id: TransactionalId,
-    pub producer: ProducerId,
-    pub state: TransactionState,
 }
 
 /// A snapshot of a transaction for metrics.

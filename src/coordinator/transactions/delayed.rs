@@ -100,7 +100,6 @@ fn rejection_of(command: &TransactionCommand) -> Option<(&TransactionalId, Trans
         Command::VerifyPartitions(_)
         | Command::MarkersWritten { .. }
         | Command::Describe(_)
-        | Command::List(_)
         | Command::Overview => None,
     }
 }

@@ -3,12 +3,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use highwater_observe::warn;
 use highwater_types::Timestamp;
 
 use super::{
-    ListFilter, Transaction, TransactionDescription, TransactionError, TransactionListing,
-    TransactionOverview, TransactionShard, TransactionState, TransactionTurn, TransactionsHard,
+    ListFilter, Transaction, TransactionDescription, TransactionError, TransactionOverview,
+    TransactionShard, TransactionState, TransactionsHard,
 };
 use crate::TransactionalId;
 use crate::pattern::{Pattern, WorkBudgetExceeded};
@@ -41,19 +40,6 @@ impl From<&Transaction> for TransactionDescription {
             partitions: metadata.partitions.to_vec(),
         }
     }
-}
-
-/// Lists the matching transactions in arbitrary order. The list is incomplete if the pattern
-/// exhausts its work budget.
-pub(super) fn list(turn: &TransactionTurn<'_>, filter: &ListFilter) -> Vec<TransactionListing> {
-    let mut listed = Vec::new();
-    let push = |id: &str, Transaction { producer, state, .. }: &Transaction| {
-        listed.push(TransactionListing { id: id.into(), producer: producer.id, state: *state });
-    };
-    if let Err(error) = for_each_listed(turn.hard(), filter, turn.now.wall, push) {
-        warn!(%error, "ListTransactions pattern is too expensive; the response is incomplete");
-    }
-    listed
 }
 
 /// Visits the transactional ids that match `filter`, in arbitrary order.

@@ -45,11 +45,11 @@ use self::delayed::PendingCommand;
 use self::expiry::ExpiryRound;
 use self::markers::MarkerProgress;
 use crate::TransactionalId;
-use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use crate::machine::{Entry, InvalidRecord, KeyValue, Machine, Token, Turn};
 pub use commands::{
     End, InitProducer, ListFilter, Partitions, TransactionCommand, TransactionDescription,
-    TransactionEffect, TransactionError, TransactionListing, TransactionOverview, TransactionReply,
-    WriteMarkers, requests,
+    TransactionEffect, TransactionError, TransactionOverview, TransactionReply, WriteMarkers,
+    requests,
 };
 pub use describe::for_each_listed;
 pub use hard_state::TransactionsHard;
@@ -149,7 +149,6 @@ impl TransactionShard {
             Command::Describe(id) => {
                 Some(Reply::Describe(describe::describe(self, turn.hard(), id)))
             }
-            Command::List(filter) => Some(Reply::List(describe::list(turn, filter))),
             Command::Overview => Some(Reply::Overview(describe::overview(turn.hard()))),
         };
         match response {
@@ -276,10 +275,6 @@ impl Machine for TransactionShard {
             }
             _ => false,
         }
-    }
-
-    fn is_slow(&self, _hard: &TransactionsHard, command: &TransactionCommand, _now: Now) -> bool {
-        matches!(command, TransactionCommand::List(_))
     }
 
     /// Each record is a complete state of its transactional id.

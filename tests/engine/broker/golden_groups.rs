@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_coordinator::groups::{GroupCommand, GroupReply};
+use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupShard};
+use highwater_coordinator::runtime::ShardView;
 use highwater_types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionResult, TransactionVersion,
 };
@@ -34,12 +35,13 @@ fn kafka_node(fixture: &str) -> (Node, Value) {
 }
 
 async fn listed(run: &BrokerRun) -> BTreeMap<String, ListedGroup> {
-    let command = || GroupCommand::List { states: Vec::new(), types: Vec::new() };
-    let mut all = BTreeMap::new();
-    for reply in run.broker.coordinators.group_call_each(command).await {
-        let Ok(GroupReply::List(groups)) = reply else { panic!("{reply:?}") };
-        all.extend(groups.into_iter().map(|group| (group.group_id.to_string(), group)));
-    }
+    let add_shard = |all: &mut BTreeMap<String, ListedGroup>, shard: &ShardView<'_, GroupShard>| {
+        for group in shard.machine.summaries(shard.hard) {
+            all.insert(group.id.to_owned(), group.to_listed_group());
+        }
+    };
+    let (all, shards) = run.broker.coordinators.fold_shards(BTreeMap::new(), add_shard).await;
+    assert!(shards.iter().all(Result::is_ok), "every shard is loaded");
     all
 }
 

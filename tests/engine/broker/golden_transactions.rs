@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_broker::OffsetQuery;
-use highwater_coordinator::transactions::{ListFilter, TransactionCommand, TransactionReply};
+use highwater_coordinator::runtime::ShardView;
+use highwater_coordinator::transactions::{
+    ListFilter, Transaction, TransactionShard, for_each_listed,
+};
 use highwater_env::ManualClock;
 use highwater_log::Isolation;
 use highwater_types::{
@@ -46,12 +49,13 @@ fn kafka_node(fixture: &str) -> (Node, BTreeMap<String, Value>) {
 
 /// Describes every transactional id in the format recorded from Kafka's admin client.
 async fn describe_all(run: &BrokerRun) -> BTreeMap<String, Value> {
-    let list = || TransactionCommand::List(ListFilter::default());
-    let mut ids = Vec::new();
-    for reply in run.broker.coordinators.transaction_call_each(list).await {
-        let Ok(TransactionReply::List(listed)) = reply else { panic!("{reply:?}") };
-        ids.extend(listed.into_iter().map(|one| one.id.to_string()));
-    }
+    let add_shard = |ids: &mut Vec<String>, shard: &ShardView<'_, TransactionShard>| {
+        let add = |id: &str, _: &Transaction| ids.push(id.to_owned());
+        for_each_listed(shard.hard, &ListFilter::default(), shard.now.wall, add)
+            .expect("only a pattern can fail");
+    };
+    let (ids, shards) = run.broker.coordinators.fold_shards(Vec::new(), add_shard).await;
+    assert!(shards.iter().all(Result::is_ok), "every shard is loaded");
     let mut all = BTreeMap::new();
     for id in ids {
         let description = describe(run, &id).await;

@@ -130,7 +130,6 @@ impl Session {
             Command::TransactionVerified { .. }
             | Command::EndTransaction(_)
             | Command::StartAtBeginning { .. }
-            | Command::List { .. }
             | Command::Overview
             | Command::RewindOffsets(_)
             | Command::ExpireMember { .. }

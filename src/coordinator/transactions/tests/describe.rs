@@ -62,14 +62,13 @@ fn describe_omits_partitions_whose_marker_is_written() {
 
 #[test]
 fn list_filters_by_state_producer_duration_and_pattern() {
-    let mut coordinator = three();
-    let mut list = |filter| match coordinator.call(TransactionCommand::List(filter)) {
-        TransactionReply::List(listed) => {
-            let mut names: Vec<_> = listed.iter().map(|one| one.id.as_str().to_owned()).collect();
-            names.sort();
-            names.join(" ")
-        }
-        other => panic!("{other:?}"),
+    let coordinator = three();
+    let list = |filter: ListFilter| {
+        let mut names = Vec::new();
+        let add = |id: &str, _: &Transaction| names.push(id.to_owned());
+        for_each_listed(&coordinator.hard, &filter, coordinator.now.wall, add).expect("cheap");
+        names.sort();
+        names.join(" ")
     };
     let all = ListFilter::default;
     let longer = |ms| ListFilter { longer_than: Some(Duration::from_millis(ms)), ..all() };

@@ -201,7 +201,6 @@ fn producer_of(command: &TransactionCommand) -> Option<ProducerId> {
         | TransactionCommand::VerifyPartitions(_)
         | TransactionCommand::MarkersWritten { .. }
         | TransactionCommand::Describe(_)
-        | TransactionCommand::List(_)
         | TransactionCommand::Overview => None,
     }
 }

@@ -17,11 +17,11 @@ fn shown(assignment: &Assignment) -> Vec<(String, Vec<i32>)> {
     topics.map(|topic| (topic.topic_name.to_string(), topic.partitions.clone())).collect()
 }
 
-fn listed_state(fixture: &mut Fixture) -> String {
-    let all = GroupCommand::List { states: Vec::new(), types: Vec::new() };
-    let GroupReply::List(groups) = fixture.shard.call(all) else { panic!() };
-    assert_eq!(&*groups[0].group_type, "consumer");
-    groups[0].group_state.to_string()
+fn listed_state(fixture: &Fixture) -> String {
+    let shard = &fixture.shard;
+    let group = shard.machine.summaries(&shard.hard).next().expect("one group");
+    assert_eq!(group.group_type, "consumer");
+    group.state.to_owned()
 }
 
 #[test]
@@ -61,18 +61,18 @@ fn group_states_match_kafkas() {
     let mut a = Consumer::new("a", &["t"]);
     let mut b = Consumer::new("b", &["t"]);
     fixture.join(&mut a);
-    assert_eq!(listed_state(&mut fixture), "Stable");
+    assert_eq!(listed_state(&fixture), "Stable");
     fixture.join(&mut b);
-    assert_eq!(listed_state(&mut fixture), "Assigning");
+    assert_eq!(listed_state(&fixture), "Assigning");
     fixture.shard.advance_ms(1_000);
     fixture.heartbeat_owning(&mut a);
-    assert_eq!(listed_state(&mut fixture), "Reconciling");
+    assert_eq!(listed_state(&fixture), "Reconciling");
     fixture.converge(&mut [&mut a, &mut b]);
-    assert_eq!(listed_state(&mut fixture), "Stable");
+    assert_eq!(listed_state(&fixture), "Stable");
     for member in [a, b] {
         fixture.send(Consumer { epoch: -1, ..member }.delta());
     }
-    assert_eq!(listed_state(&mut fixture), "Empty");
+    assert_eq!(listed_state(&fixture), "Empty");
 }
 
 #[test]

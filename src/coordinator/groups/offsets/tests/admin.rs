@@ -41,7 +41,7 @@ fn empty_group_is_deleted_with_its_offsets() {
     }
     assert_eq!(shard.log.compacted().len(), 0);
     shard.restart();
-    assert_eq!(list(&mut shard, &[], &[]), []);
+    assert_eq!(list(&shard, &[], &[]), []);
 }
 
 fn commit_many(shard: &mut TestGroups, group: &str, topic: &str, partitions: i32) {
@@ -205,7 +205,7 @@ fn list_filters_by_state_and_type_ignoring_case() {
     let names = |groups: Vec<(String, String, String)>| {
         groups.into_iter().map(|(name, _, _)| name).collect::<Vec<_>>()
     };
-    let all = list(&mut shard, &[], &[]);
+    let all = list(&shard, &[], &[]);
     let expected = [
         ("left", "Empty", "classic"),
         ("new", "Stable", "consumer"),
@@ -213,10 +213,10 @@ fn list_filters_by_state_and_type_ignoring_case() {
         ("stable", "Stable", "classic"),
     ];
     assert_eq!(all, expected.map(|(a, b, c)| (a.to_owned(), b.to_owned(), c.to_owned())));
-    assert_eq!(names(list(&mut shard, &["empty"], &[])), ["left", "simple"]);
-    assert_eq!(names(list(&mut shard, &["stable", "nonsense"], &["CLASSIC"])), ["stable"]);
-    assert_eq!(names(list(&mut shard, &[], &["consumer"])), ["new"]);
-    assert_eq!(names(list(&mut shard, &["nonsense"], &[])), [] as [&str; 0]);
+    assert_eq!(names(list(&shard, &["empty"], &[])), ["left", "simple"]);
+    assert_eq!(names(list(&shard, &["stable", "nonsense"], &["CLASSIC"])), ["stable"]);
+    assert_eq!(names(list(&shard, &[], &["consumer"])), ["new"]);
+    assert_eq!(names(list(&shard, &["nonsense"], &[])), [] as [&str; 0]);
 }
 
 #[test]

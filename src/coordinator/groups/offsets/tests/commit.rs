@@ -74,7 +74,7 @@ fn member_commit_to_unknown_group_fails_with_a_version_specific_error() {
         let request = request.with_generation_id_or_member_epoch(0).with_member_id(text("m"));
         assert_eq!(commit(&mut shard, version, request), [code]);
     }
-    assert_eq!((shard.log.len(), list(&mut shard, &[], &[])), (0, Vec::new()));
+    assert_eq!((shard.log.len(), list(&shard, &[], &[])), (0, Vec::new()));
 }
 
 #[test]

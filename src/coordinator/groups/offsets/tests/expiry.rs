@@ -14,7 +14,7 @@ fn offsets_of_simple_consumers_expire_a_day_after_their_commit() {
     shard.advance_ms(1);
     assert_eq!(fetch_all(&mut shard, "g"), [("t".to_owned(), 1, 2)]);
     shard.advance_ms(12 * HOUR_MS);
-    assert_eq!((list(&mut shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
+    assert_eq!((list(&shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn restarts_do_not_affect_offset_retention() {
     }
     // Reach the first check after the retention has passed.
     shard.advance_ms(HOUR_MS);
-    assert_eq!((list(&mut shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
+    assert_eq!((list(&shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn offsets_of_a_group_expire_a_day_after_its_last_member_left() {
     assert_eq!(offset(&mut shard, "g", "t", 0), 6);
     shard.advance_ms(2 * HOUR_MS);
     assert_eq!(offset(&mut shard, "g", "t", 0), -1);
-    assert_eq!((list(&mut shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
+    assert_eq!((list(&shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
 }
 
 #[test]
@@ -100,9 +100,9 @@ fn empty_group_without_offsets_is_deleted_at_the_next_check() {
     let member = Member::join(&mut shard, "g", &["t"]);
     member.leave(&mut shard);
     shard.advance_ms(HOUR_MS - 1);
-    assert_eq!(list(&mut shard, &[], &[]).len(), 1);
+    assert_eq!(list(&shard, &[], &[]).len(), 1);
     shard.advance_ms(1);
-    assert_eq!((list(&mut shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
+    assert_eq!((list(&shard, &[], &[]), shard.log.compacted().len()), (Vec::new(), 0));
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn expiration_covers_all_groups_over_several_turns() {
     let mut left = 2_500;
     while left == 2_500 {
         shard.advance_ms(1);
-        left = list(&mut shard, &[], &[]).len();
+        left = list(&shard, &[], &[]).len();
     }
     assert!(left >= 1_500, "{left}");
     shard.advance_ms(10);
-    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
+    assert_eq!(list(&shard, &[], &[]).len(), 0);
 }

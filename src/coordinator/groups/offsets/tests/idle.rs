@@ -40,20 +40,20 @@ fn abandoned() -> TestGroups {
 #[test]
 fn abandoned_groups_are_packed_and_still_listed_and_fetched() {
     let mut shard = abandoned();
-    let listed = list(&mut shard, &[], &[]);
+    let listed = list(&shard, &[], &[]);
     assert_eq!(listed.len(), GROUPS);
     for _ in 0..2 {
         assert!(shard.state_bytes() < GROUPS * 70 + 4_000, "{}", shard.state_bytes());
         assert!(shard.machine.classic.len() <= 1 && shard.machine.consumer.len() <= 1);
-        assert_eq!(list(&mut shard, &["empty"], &["consumer"]).len(), GROUPS / 3);
-        assert_eq!(list(&mut shard, &["stable"], &[]), []);
+        assert_eq!(list(&shard, &["empty"], &["consumer"]).len(), GROUPS / 3);
+        assert_eq!(list(&shard, &["stable"], &[]), []);
         for number in 0..GROUPS {
             let offsets = fetch_all(&mut shard, &format!("g{number}"));
             assert_eq!(offsets, [("t".to_owned(), 1, number as i64)]);
         }
         assert_eq!(shard.hard.offsets.group_names().count(), GROUPS);
         shard.restart();
-        assert_eq!(list(&mut shard, &[], &[]), listed);
+        assert_eq!(list(&shard, &[], &[]), listed);
     }
 }
 
@@ -69,11 +69,11 @@ fn a_packed_group_continues_its_generations_and_epochs() {
     let GroupReply::Join(joined) = reply else { panic!("{reply:?}") };
     assert_eq!(joined.generation_id, 3, "joined, left, joined");
     assert_eq!(heartbeat(&mut shard, "g1", 0), 4);
-    assert_eq!(list(&mut shard, &["completingrebalance"], &[]).len(), 1, "not yet in a record");
-    assert_eq!(list(&mut shard, &[], &[]).len(), GROUPS);
+    assert_eq!(list(&shard, &["completingrebalance"], &[]).len(), 1, "not yet in a record");
+    assert_eq!(list(&shard, &[], &[]).len(), GROUPS);
     assert_eq!([delete_group(&mut shard, "g3"), delete_group(&mut shard, "g4")], [0, 0]);
     assert_eq!(delete_group(&mut shard, "g0"), 68, "NON_EMPTY_GROUP");
-    assert_eq!(list(&mut shard, &[], &[]).len(), GROUPS - 2);
+    assert_eq!(list(&shard, &[], &[]).len(), GROUPS - 2);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn packed_groups_expire_with_their_retention_and_not_before() {
     shard.advance_ms(24 * HOUR_MS - 1);
     assert_eq!(shard.log.len(), written);
     shard.advance_ms(HOUR_MS / 2);
-    assert_eq!(list(&mut shard, &[], &[]), []);
+    assert_eq!(list(&shard, &[], &[]), []);
     assert!(shard.log.compacted().is_empty());
     assert_eq!(shard.state_bytes(), 0);
 }

@@ -30,7 +30,7 @@ use kafka_protocol::messages::{JoinGroupRequest, OffsetCommitRequest, OffsetDele
 use kafka_protocol::protocol::StrBytes;
 
 use crate::groups::test_groups::TestGroups;
-use crate::groups::{Call, Client, GroupCommand, GroupReply, GroupSettings};
+use crate::groups::{Call, Client, GroupCommand, GroupFilter, GroupReply, GroupSettings};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -172,13 +172,11 @@ fn delete_group(shard: &mut TestGroups, group: &str) -> i16 {
 }
 
 /// The id, state and type of every group, sorted by id.
-fn list(shard: &mut TestGroups, states: &[&str], types: &[&str]) -> Vec<(String, String, String)> {
-    let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    let command = GroupCommand::List { states: owned(states), types: owned(types) };
-    let GroupReply::List(groups) = shard.call(command) else { panic!("unexpected response type") };
-    let mut groups: Vec<_> = groups
-        .iter()
-        .map(|g| (g.group_id.to_string(), g.group_state.to_string(), g.group_type.to_string()))
+fn list(shard: &TestGroups, states: &[&str], types: &[&str]) -> Vec<(String, String, String)> {
+    let filter = GroupFilter::new(states, types);
+    let matching = shard.machine.summaries(&shard.hard).filter(|group| filter.matches(group));
+    let mut groups: Vec<_> = matching
+        .map(|group| (group.id.to_owned(), group.state.to_owned(), group.group_type.to_owned()))
         .collect();
     groups.sort();
     groups

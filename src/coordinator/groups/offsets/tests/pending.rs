@@ -133,10 +133,10 @@ fn deleting_a_group_deletes_its_pending_offsets() {
     let mut shard = shard();
     shard.topic("t", 1);
     open_transaction(&mut shard);
-    assert_eq!(list(&mut shard, &[], &[]).len(), 1);
+    assert_eq!(list(&shard, &[], &[]).len(), 1);
     assert_eq!(delete_group(&mut shard, "g"), 0);
     GroupShard::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
-    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
+    assert_eq!(list(&shard, &[], &[]).len(), 0);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn deleting_a_topic_deletes_its_pending_offsets() {
     shard.topic("t", 1);
     open_transaction(&mut shard);
     shard.delete_topic("t");
-    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
+    assert_eq!(list(&shard, &[], &[]).len(), 0);
 }
 
 #[test]
@@ -163,5 +163,5 @@ fn pending_offsets_do_not_apply_to_a_recreated_topic() {
     Arc::make_mut(&mut shard.image.removed_topics).push_back(id);
     shard.topic("t", 1);
     GroupShard::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
-    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
+    assert_eq!(list(&shard, &[], &[]).len(), 0);
 }

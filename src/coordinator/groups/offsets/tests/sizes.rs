@@ -59,7 +59,7 @@ fn oversized_subscription_or_assignment_is_rejected() {
     let reply = shard.call(GroupCommand::Sync(call(3, request)));
     assert!(matches!(&reply, GroupReply::Sync(synced) if synced.error_code == -1), "{reply:?}");
     assert_eq!(shard.log.len(), written);
-    assert_eq!(list(&mut shard, &["preparingrebalance"], &[]).len(), 1);
+    assert_eq!(list(&shard, &["preparingrebalance"], &[]).len(), 1);
 }
 
 #[test]

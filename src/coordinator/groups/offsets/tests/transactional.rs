@@ -314,7 +314,7 @@ fn marker_is_written_even_without_pending_offsets() {
     let ending = marker(producer(7, 0), TransactionResult::Commit, V1);
     assert_eq!(end(&mut shard, ending), Ok(()));
     assert_eq!(shard.log.entries(), [Write::Marker(ending)]);
-    assert_eq!(list(&mut shard, &[], &[]), []);
+    assert_eq!(list(&shard, &[], &[]), []);
 }
 
 #[test]
