@@ -343,9 +343,10 @@ components:
     Report:
       type: object
       additionalProperties: false
-      required: [lost, text, groups, findings, chaos]
+      required: [lost, strict_failure, text, groups, findings, chaos]
       properties:
         lost: {type: integer, description: The sum of skipped and committed_undelivered}
+        strict_failure: {type: [string, "null"], description: Why a strict run fails}
         text: {type: string}
         groups: {type: array, items: {$ref: "#/components/schemas/GroupReport"}}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}

@@ -37,7 +37,7 @@ type Options struct {
 	FromDir string
 	// Chaos is a seed for random faults, or 0 for none.
 	Chaos uint64
-	// Strict fails the test if the report has lost records at its end.
+	// Strict fails the test if the report has lost records at its end, or is incomplete.
 	Strict bool
 	// Timeout limits the start, the shutdown and each control. The default is one minute.
 	Timeout time.Duration
@@ -171,8 +171,8 @@ func (b *Broker) conclude(strict bool) {
 		b.t.Error(err)
 		return
 	}
-	if strict && report.Lost > 0 {
-		b.t.Errorf("strict: groups have skipped %d record(s)", report.Lost)
+	if strict && report.StrictFailure != "" {
+		b.t.Errorf("strict: %s", report.StrictFailure)
 	}
 	if b.t.Failed() {
 		b.t.Logf("report of the broker %s:\n%s", b.BootstrapServers, report.Text)

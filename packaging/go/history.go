@@ -6,6 +6,8 @@ import "net/url"
 type Report struct {
 	// Lost is the sum of Skipped and CommittedUndelivered over all groups.
 	Lost int `json:"lost"`
+	// StrictFailure says why Strict fails the test, or is empty.
+	StrictFailure string `json:"strict_failure"`
 	// Text is the printed form.
 	Text     string        `json:"text"`
 	Groups   []GroupReport `json:"groups"`

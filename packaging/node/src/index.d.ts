@@ -90,7 +90,7 @@ export class TestBroker implements AsyncDisposable {
 export interface Options {
   /** The broker is closed when this test ends, and adds its diagnostics if the test fails. */
   test?: TestContext;
-  /** Fails the test, or the block of `await using`, if the report has lost records. */
+  /** Fails the test, or the block of `await using`, on lost records or an incomplete report. */
   strict?: boolean;
   /** Limits the start, the shutdown and each control. The default is 60,000. */
   timeoutMs?: number;
@@ -230,6 +230,8 @@ export interface Request {
 export interface Report {
   /** The sum of `skipped` and `committedUndelivered` over all groups. */
   lost: number;
+  /** Why `strict` fails the test. */
+  strictFailure: string | null;
   /** The printed form. */
   text: string;
   groups: GroupReport[];

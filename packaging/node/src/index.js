@@ -89,10 +89,10 @@ export class TestBroker extends Controls {
 
   async #applyStrict() {
     if (!this.#strict) return;
-    const { lost } = await this.report();
-    if (lost > 0) {
+    const { strictFailure } = await this.report();
+    if (strictFailure) {
       const diagnostics = await this.diagnostics();
-      throw new Error(`strict: groups have skipped ${lost} record(s)\n${diagnostics}`);
+      throw new Error(`strict: ${strictFailure}\n${diagnostics}`);
     }
   }
 }

@@ -28,7 +28,7 @@ class TestBroker(Controls):
     with the ids 1 to N in place of a single node. `as_version` advertises only the APIs and
     versions of a release of Kafka, such as "2.8". `from_dir` starts a single node on a temporary
     copy of a stopped node's data directory. `chaos` is a seed for random faults. With `strict`, a
-    test or a `with` block fails if the report has lost records.
+    test or a `with` block fails if the report has lost records, or is incomplete.
 
     Every call returns when it has taken effect, or raises `BrokerError`.
     """
@@ -162,8 +162,8 @@ class TestBroker(Controls):
 
 
 def strict_failure(broker: TestBroker) -> str | None:
-    if broker.strict and (lost := broker.report()["lost"]):
-        return f"strict: groups have skipped {lost} record(s)"
+    if broker.strict and (failure := broker.report()["strict_failure"]):
+        return f"strict: {failure}"
     return None
 
 

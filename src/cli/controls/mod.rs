@@ -209,6 +209,7 @@ fn report(control: &Control) -> Response {
     let report = control.cluster.report();
     let mut described = json!(report);
     described["lost"] = report.lost().into();
+    described["strict_failure"] = report.strict_failure().into();
     described["text"] = report.to_string().into();
     Ok(described)
 }

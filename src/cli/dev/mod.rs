@@ -17,7 +17,7 @@ use highwater_cli_base::process::write_line;
 use highwater_cli_files::backup::restore::restore_into;
 use highwater_env::{self as env, Disk};
 use highwater_observe::{self as observe};
-use highwater_testing::{BrokerError, ClusterBroker, FindingKind, TestCluster};
+use highwater_testing::{BrokerError, ClusterBroker, TestCluster};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -107,20 +107,17 @@ fn conclude(
         return Ok(code);
     }
     let report = cluster.report();
-    let is_complete = report.findings.iter().all(|found| found.kind != FindingKind::Incomplete);
-    if !has_failed && is_complete && report.lost() == 0 {
+    let strict_failure = report.strict_failure();
+    if !has_failed && strict_failure.is_none() {
         return Ok(code);
     }
     write_line(
         io::stderr,
         format!("highwater: report of the run\n{}", report.to_string().trim_end()),
     );
-    match report.lost() {
-        _ if has_failed => Ok(code),
-        0 => Err(CommandError::Failed("--strict: the report does not cover the run".to_owned())),
-        lost => {
-            Err(CommandError::Failed(format!("--strict: groups have skipped {lost} record(s)")))
-        }
+    match strict_failure {
+        Some(failure) if !has_failed => Err(CommandError::Failed(format!("--strict: {failure}"))),
+        _ => Ok(code),
     }
 }
 

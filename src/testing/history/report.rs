@@ -105,6 +105,15 @@ impl Report {
         self.groups.iter().map(|group| group.skipped + group.committed_undelivered).sum()
     }
 
+    /// Says why a strict run fails: records were lost, or the report is incomplete.
+    pub fn strict_failure(&self) -> Option<String> {
+        if let lost @ 1.. = self.lost() {
+            return Some(format!("groups have skipped {lost} record(s)"));
+        }
+        let is_incomplete = self.findings.iter().any(|found| found.kind == FindingKind::Incomplete);
+        is_incomplete.then(|| "the report does not cover the run".to_owned())
+    }
+
     pub(super) fn of(writes: &Writes, reads: &Reads) -> Self {
         let mut totals = BTreeMap::<_, Totals>::new();
         for (partition, reads) in &reads.partitions {

@@ -62,7 +62,7 @@ public final class Builder {
         return option("chaos", seed);
     }
 
-    /// Fails a test if the report has lost records at its end.
+    /// Fails a test if the report has lost records at its end, or is incomplete.
     public Builder strict() {
         isStrict = true;
         return this;

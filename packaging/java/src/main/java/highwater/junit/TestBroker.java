@@ -145,9 +145,9 @@ public final class TestBroker extends Controls
     }
 
     private void applyStrict() {
-        long lost = options.isStrict() && running != null ? report().lost() : 0;
-        if (lost > 0) {
-            var failure = new AssertionError("strict: groups have skipped " + lost + " record(s)");
+        String cause = options.isStrict() && running != null ? report().strictFailure() : null;
+        if (cause != null) {
+            var failure = new AssertionError("strict: " + cause);
             failure.addSuppressed(diagnostics());
             throw failure;
         }
