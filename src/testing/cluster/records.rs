@@ -160,10 +160,11 @@ impl TestCluster {
     pub(super) fn count_records(&self, topic: &Topic, index: i32) -> Result<u64, ControlError> {
         self.inspect(topic, index, |offsets| {
             let mut count = offsets.view.log_end.get();
-            for_each_batch(offsets, Offset::ZERO..offsets.view.log_end, |batch| {
+            let _ = for_each_batch(offsets, Offset::ZERO..offsets.view.log_end, |batch| {
                 if batch.is_skipped {
                     count -= batch.offsets.end.get() - batch.offsets.start.get();
                 }
+                ControlFlow::Continue(())
             })?;
             Ok(count.unsigned_abs())
         })
@@ -177,10 +178,10 @@ impl TestCluster {
         from: Offset,
     ) -> Result<bool, ControlError> {
         self.inspect(topic, index, move |offsets| {
-            let mut has_records = false;
-            let rest = from..offsets.view.log_end;
-            for_each_batch(offsets, rest, |batch| has_records |= !batch.is_skipped)?;
-            Ok(has_records)
+            let found = for_each_batch(offsets, from..offsets.view.log_end, |batch| {
+                if batch.is_skipped { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            Ok(found.is_break())
         })
     }
 
@@ -273,15 +274,14 @@ impl Collected {
     fn extend(mut self, broker: &Broker, topic: &str, index: i32) -> io::Result<Self> {
         let Some(offsets) = offsets_of(broker, topic, index)? else { return Ok(self) };
         let mut committed: Vec<Range<Offset>> = Vec::new();
-        for_each_batch(
-            &offsets,
-            Offset::ZERO..offsets.last_stable_offset,
-            |batch| match committed.last_mut() {
+        let _ = for_each_batch(&offsets, Offset::ZERO..offsets.last_stable_offset, |batch| {
+            match committed.last_mut() {
                 _ if batch.is_skipped => {}
                 Some(last) if last.end == batch.offsets.start => last.end = batch.offsets.end,
                 _ => committed.push(batch.offsets.clone()),
-            },
-        )?;
+            }
+            ControlFlow::Continue(())
+        })?;
         for range in committed {
             offsets
                 .view
@@ -325,18 +325,20 @@ fn offsets_of(broker: &Broker, topic: &str, index: i32) -> io::Result<Option<Off
 fn for_each_batch(
     offsets: &OffsetSnapshot,
     Range { start, end }: Range<Offset>,
-    mut visit: impl FnMut(&BatchSpan),
-) -> io::Result<()> {
+    mut visit: impl FnMut(&BatchSpan) -> ControlFlow<()>,
+) -> io::Result<ControlFlow<()>> {
     let limit = ReadLimit { end, bytes_max: READ_BYTES, first_batch_whole: true };
     let isolation = Isolation::ReadCommitted;
     let mut from = start.max(offsets.view.log_start);
     while from < end {
         let query = BatchQuery { from, offsets_max: i64::from(i32::MAX), limit, isolation };
         let read = offsets.view.read_batches(query).map_err(io::Error::other)?;
-        read.batches.iter().for_each(&mut visit);
+        if read.batches.iter().try_for_each(&mut visit).is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
         from = read.offsets.end.max(from.plus(1));
     }
-    Ok(())
+    Ok(ControlFlow::Continue(()))
 }
 
 fn unreadable(topic: &str, index: i32, error: &io::Error) -> ControlError {
