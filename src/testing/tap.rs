@@ -60,18 +60,18 @@ impl Interceptor for Tap {
             None => call,
         };
         let fault = disturbance.as_ref().map(|disturbance| Box::new(disturbance.fault.clone()));
-        let exchange = Exchange { tap: self, call, fault };
+        let tapped = TappedCall { tap: self, call, fault };
         let admitted = match (refusal, disturbance) {
             (Some(body), _) => {
                 Admitted { outcome: Outcome::Ready(body.into()), uncounted_bytes: 0 }
             }
-            (None, Some(disturbance)) => serial(exchange.clone().disturb(disturbance)),
-            (None, None) => exchange.call.start(),
+            (None, Some(disturbance)) => serial(tapped.clone().disturb(disturbance)),
+            (None, None) => tapped.call.start(),
         };
-        if exchange.tap.shared.history.is_none() {
+        if tapped.tap.shared.history.is_none() {
             return admitted;
         }
-        Admitted { outcome: exchange.recorded(admitted.outcome), ..admitted }
+        Admitted { outcome: tapped.recorded(admitted.outcome), ..admitted }
     }
 }
 
@@ -81,13 +81,13 @@ fn serial(effect: impl Future<Output = Outcome> + Send + 'static) -> Admitted {
 
 /// A request on its way through a tap.
 #[derive(Clone)]
-struct Exchange {
+struct TappedCall {
     tap: Arc<Tap>,
     call: Call,
     fault: Option<Box<Fault>>,
 }
 
-impl Exchange {
+impl TappedCall {
     async fn disturb(self, Disturbance { fault, plan, releases }: Disturbance) -> Outcome {
         let completed = match (&plan, fault.timing) {
             (_, Timing::BeforeEffect) => {
