@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_env::{File, FileSystem, OpenMode};
 use highwater_observe::warn;
+use highwater_types::Offset;
 
 use super::NAME_LENGTH_MAX;
 
@@ -63,6 +64,20 @@ pub fn move_file(files: &dyn FileSystem, path: &Path) -> io::Result<Option<PathB
             files.remove_file(path).map(|()| saved)
         }
         Err(error) => Err(error),
+    }
+}
+
+/// The partition directory and the base offset of the segment that a saved file has come from.
+pub fn origin(file_name: &str) -> Option<(&str, Offset)> {
+    const BASE_OFFSET_DIGITS: usize = 20;
+    let mut rest = file_name.strip_prefix(PREFIX)?;
+    loop {
+        let (before, digits) = rest.rsplit_once('.')?;
+        let number = digits.parse().ok().filter(|number| *number >= 0)?;
+        if digits.len() == BASE_OFFSET_DIGITS {
+            return Some((before, Offset::new(number)));
+        }
+        rest = before;
     }
 }
 

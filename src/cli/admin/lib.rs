@@ -8,6 +8,7 @@ pub mod acl;
 pub mod cluster;
 pub mod config;
 pub mod dirs;
+mod each;
 pub mod group;
 pub mod mirror;
 pub mod queue;

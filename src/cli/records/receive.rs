@@ -87,7 +87,7 @@ async fn receive(arguments: &ReceiveArguments, out: &mut dyn Write) -> Result<()
     let closed = receiver.member.close().await;
     receiver.report_unconfirmed();
     if received.is_ok() && receiver.remaining == wanted && wanted > 0 && !arguments.follow {
-        note("no records; a new group starts at the end unless `queue reset` has set its offsets");
+        note("no records; if the group is new, it has started at the end, and `queue reset` moves it");
     }
     received.and(closed.map_err(CommandError::from))
 }

@@ -60,7 +60,7 @@ const INIT_ATTEMPTS_MAX: usize = 5;
 
 /// Returns the dead-letter topic of a group, which the caller may read. `topic` overrides the
 /// group's `errors.deadletterqueue.topic.name`.
-pub fn find_topic(
+pub async fn find_topic(
     session: &Session,
     group: &str,
     topic: Option<String>,
@@ -74,7 +74,13 @@ pub fn find_topic(
         })?,
     };
     session.authorize(Operation::Read, Resource::topic(&topic))?;
-    Ok(DeadLetterTopic { group: group.to_owned(), topic })
+    let of = DeadLetterTopic { group: group.to_owned(), topic };
+    let has_topic = topic_for(&session.metadata(), Operation::Read, &of.topic).is_ok();
+    if of.is_created_on_demand() && !has_topic {
+        // A misspelt group would seem to have no dead letters.
+        share_groups::members(session, group).await?;
+    }
+    Ok(of)
 }
 
 /// Also returns the memory of the page, which must be dropped after it.

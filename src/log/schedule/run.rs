@@ -69,7 +69,7 @@ enum Descriptor {
 
 /// The index has invalid bytes, and must be rebuilt from the log.
 #[derive(Debug, thiserror::Error)]
-#[error("the schedule index is damaged: {0}")]
+#[error("the schedule index cannot be used: {0}")]
 struct IndexDamage(&'static str);
 
 pub(super) fn damage(reason: &'static str) -> io::Error {

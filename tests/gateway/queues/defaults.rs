@@ -39,6 +39,20 @@ fn consume(broker: &TestBroker, topic: &str) -> String {
 }
 
 #[test]
+fn the_dead_letters_of_a_misspelt_queue_are_not_found() {
+    let (broker, api) = start_default_queue(&["a"]);
+    assert_eq!(api.get("~/dead-letters").ok()["dead_letters"], json!([]));
+    assert_eq!(api.get("queues/typo/dead-letters").status, 404);
+    for action in ["redrive", "purge"] {
+        assert_eq!(api.post(&format!("queues/typo/dead-letters/{action}"), json!({})).status, 404);
+    }
+    for action in ["list", "redrive", "purge"] {
+        let error = cli(&broker, &format!("dlq {action} typo")).unwrap_err().to_string();
+        assert!(error.contains("not found"), "{action}: {error}");
+    }
+}
+
+#[test]
 fn a_job_that_keeps_failing_backs_off_and_is_kept_beyond_the_retention_of_its_topic() {
     let (broker, api) = start_default_queue(&["a"]);
     assert_eq!(cli(&broker, "dlq redrive g").unwrap(), "redrove 0 records\n");

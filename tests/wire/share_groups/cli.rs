@@ -77,12 +77,37 @@ async fn each_command_refuses_the_other_type_of_group() {
         ("group describe workers", "use `highwater queue describe`"),
         ("group reset-offsets workers --topic jobs --to-latest", "use `highwater queue reset`"),
         ("group delete-offsets workers --topic jobs", "use `highwater queue delete --topic`"),
+        ("group remove-members workers", "only when their sessions expire"),
         ("queue describe readers", "not a share group"),
         ("queue reset readers --topic jobs --to-latest", "not a share group"),
         ("queue delete readers", "not a share group"),
     ] {
         let error = error(&session, words).await;
         assert!(error.contains(expected), "{words}: {error}");
+    }
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_deletion_names_what_it_has_not_attempted() {
+    let session = start().await;
+    for subject in ["topic", "group", "queue"] {
+        let error = error(&session, &format!("{subject} delete absent jobs other")).await;
+        assert!(error.ends_with("Not attempted: jobs, other"), "{subject}: {error}");
+    }
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn either_command_deletes_a_queue_with_its_configs() {
+    let session = start().await;
+    let configs = "queue configs workers --set-only";
+    for subject in ["group", "queue"] {
+        run(&session, "queue reset workers --topic jobs --to-earliest --execute").await;
+        run(&session, "queue alter workers --set share.delivery.count.limit=3").await;
+        assert!(run(&session, configs).await.contains("share.delivery.count.limit"));
+        run(&session, &format!("{subject} delete workers")).await;
+        assert!(!run(&session, configs).await.contains("share.delivery.count.limit"), "{subject}");
     }
     session.broker.stop().await;
 }

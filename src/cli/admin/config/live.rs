@@ -125,6 +125,10 @@ pub(super) async fn unset(
     arguments: UnsetArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    if arguments.keys.iter().any(|key| key == LOG_LEVEL) {
+        let remedy = format!("choose a level, as with `highwater config set {LOG_LEVEL}=info`");
+        return Err(failed(format!("{LOG_LEVEL} cannot be unset; {remedy}")));
+    }
     let changes = arguments.keys.into_iter().map(ConfigChange::Delete);
     arguments.target.change(changes.collect(), out).await
 }

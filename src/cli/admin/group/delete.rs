@@ -6,9 +6,12 @@ use clap::Args;
 use highwater_cli_base::connect::ConnectionArguments;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_base::{CommandError, failed};
-use highwater_kafka_client::{Cluster, GroupMember, PartitionKey, PartitionOutcome};
+use highwater_config::share::is_share_config;
+use highwater_kafka::ErrorCode;
+use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource, GroupMember, PartitionKey, PartitionOutcome};
 
 use super::TopicScope;
+use crate::each::for_each_name;
 
 #[derive(Debug, Args)]
 pub struct DeleteArguments {
@@ -35,11 +38,38 @@ pub(super) async fn delete(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    for group in &arguments.groups {
+    for_each_name(&arguments.groups, async |group| {
+        if cluster.describe_share_group(group).await.is_ok() {
+            return delete_share_group(&mut cluster, group, out).await;
+        }
         cluster.delete_group(group).await?;
-        writeln!(out, "deleted {}", printable(group))?;
+        Ok(writeln!(out, "deleted {}", printable(group))?)
+    })
+    .await
+}
+
+/// DeleteGroups keeps the group's configs, which a new queue of the same name would get.
+pub(crate) async fn delete_share_group(
+    cluster: &mut Cluster,
+    group: &str,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    cluster.delete_group(group).await?;
+    writeln!(out, "deleted {}", printable(group))?;
+    let resource = ConfigResource::Group(group);
+    let mut set = match cluster.describe_configs(resource).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(()),
+        described => described?,
+    };
+    set.retain(|entry| entry.source == ConfigSource::DynamicGroup && is_share_config(&entry.name));
+    let removals = Vec::from_iter(set.into_iter().map(|entry| ConfigChange::Delete(entry.name)));
+    if removals.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    cluster
+        .alter_configs(resource, &removals)
+        .await
+        .map_err(|error| failed(format!("the configs of {} remain: {error}", printable(group))))
 }
 
 pub(super) async fn delete_offsets(
@@ -108,6 +138,10 @@ pub(super) async fn remove_members(
 ) -> Result<(), CommandError> {
     let RemoveMembersArguments { group, members: ids, address } = arguments;
     let mut cluster = address.cluster().await?;
+    if cluster.describe_share_group(group).await.is_ok() {
+        let cause = "is a share group, whose members are removed only when their sessions expire";
+        return Err(failed(format!("{} {cause}", printable(group))));
+    }
     let mut members = cluster.describe_group(group).await?.members;
     if let Some(id) = ids.iter().find(|id| !members.iter().any(|member| has_id(member, id))) {
         let text = format!("group {group} has no member {id}");

@@ -1,7 +1,7 @@
 //! `highwater group`: lists, describes and deletes consumer groups, and resets their offsets.
 
 mod csv;
-mod delete;
+pub(crate) mod delete;
 pub(super) mod describe;
 pub mod lag;
 mod list;

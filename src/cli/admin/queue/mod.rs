@@ -10,13 +10,15 @@ use highwater_broker::check_dead_letter_topic;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::{CommandError, failed};
+use highwater_cli_base::CommandError;
 use highwater_cli_records::receive;
-use highwater_config::share::{DEAD_LETTER_TOPIC, is_share_config};
+use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource};
 
 use super::config::live::{self, Changes, Selection};
+use super::each::for_each_name;
+use super::group::delete::delete_share_group;
 use super::group::lag::SHARE_OFFSET_RESET;
 use super::group::reset::{self, ResetArguments};
 
@@ -188,36 +190,17 @@ pub struct DeleteArguments {
 
 async fn delete(arguments: &DeleteArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    for group in &arguments.groups {
+    for_each_name(&arguments.groups, async |group| {
         // DeleteGroups would also delete a consumer group of this name.
         cluster.describe_share_group(group).await?;
         if arguments.topics.is_empty() {
-            cluster.delete_group(group).await?;
-            writeln!(out, "deleted {}", printable(group))?;
-            remove_configs(&mut cluster, group).await?;
+            return delete_share_group(&mut cluster, group, out).await;
         }
         for topic in &arguments.topics {
             cluster.delete_share_offsets(group, topic).await?;
             writeln!(out, "deleted the offsets of {} for {}", printable(group), printable(topic))?;
         }
-    }
-    Ok(())
-}
-
-/// DeleteGroups keeps them, so that a new queue of the same name would get them.
-async fn remove_configs(cluster: &mut Cluster, group: &str) -> Result<(), CommandError> {
-    let resource = ConfigResource::Group(group);
-    let mut set = match cluster.describe_configs(resource).await {
-        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(()),
-        described => described?,
-    };
-    set.retain(|entry| entry.source == ConfigSource::DynamicGroup && is_share_config(&entry.name));
-    let removals = Vec::from_iter(set.into_iter().map(|entry| ConfigChange::Delete(entry.name)));
-    if removals.is_empty() {
-        return Ok(());
-    }
-    cluster
-        .alter_configs(resource, &removals)
-        .await
-        .map_err(|error| failed(format!("the configs of {} remain: {error}", printable(group))))
+        Ok(())
+    })
+    .await
 }

@@ -14,6 +14,8 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{ClientError, Cluster, NewTopic, Topics};
 use regex::Regex;
 
+use crate::each::for_each_name;
+
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
@@ -167,11 +169,11 @@ async fn delete(arguments: &DeleteArguments, out: &mut dyn Write) -> Result<(), 
         writeln!(out, "dry run: nothing was deleted; add --execute to delete these topics")?;
         return Ok(());
     }
-    for name in &names {
+    for_each_name(&names, async |name| {
         cluster.delete_topic(name).await?;
-        writeln!(out, "deleted {name}")?;
-    }
-    Ok(())
+        Ok(writeln!(out, "deleted {name}")?)
+    })
+    .await
 }
 
 async fn matching_topics(

@@ -234,7 +234,8 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
              share group must also have no unwritten dead letters."
         }
         ErrorCode::InconsistentGroupProtocol => {
-            "The group's members must be consumers that offer the range or roundrobin assignor."
+            "The group's members must be consumers that offer the range or roundrobin assignor. For \
+             a share group, use `highwater queue receive`."
         }
         ErrorCode::SaslAuthenticationFailed => {
             "Check the user and the password or token. In a properties file, a backslash may \

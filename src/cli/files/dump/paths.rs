@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_env::{EntryKind, FileSystem};
 use highwater_metadata::log::quorum_state;
-use highwater_storage::{Checkpoint, CleanShutdown, DirectoryName, MetaProperties};
+use highwater_storage::{Checkpoint, CleanShutdown, DirectoryName, MetaProperties, quarantine};
 use highwater_types::Offset;
 
 /// How many directory levels are searched: a log directory and its partition directories.
@@ -53,7 +53,7 @@ pub(super) fn find(
         if is_directory {
             collect_directory(files, path, DEPTH_MAX, &mut found)?;
         } else if matches!(files.stat(path), Ok(Some(_))) {
-            found.push(classify(path));
+            found.push(saved_segment(path).unwrap_or_else(|| classify(path)));
         } else {
             return Err(usage(format!("{}: no such file or directory", path.display())));
         }
@@ -82,6 +82,13 @@ fn collect_directory(
         }
     }
     Ok(())
+}
+
+/// Bytes that were cut from a log are often damaged, so a directory's are not read.
+fn saved_segment(path: &Path) -> Option<DumpFile> {
+    let (partition, base) = quarantine::origin(path.file_name()?.to_str()?)?;
+    let directory = DirectoryName::parse(partition);
+    Some(DumpFile { path: path.to_owned(), kind: FileKind::Log(base), directory })
 }
 
 fn classify(path: &Path) -> DumpFile {

@@ -219,3 +219,14 @@ fn missing_path_is_a_usage_error() {
     let full = CommandError::from(io::Error::from(io::ErrorKind::StorageFull));
     assert_eq!(full.exit_code(), 1);
 }
+
+#[test]
+fn records_that_were_cut_from_a_log_are_read_only_if_their_file_is_named() {
+    let directory = tempfile::TempDir::new().expect("a directory");
+    for (label, is_segment) in [("72", true), ("72.1", true), ("index.0", false)] {
+        let name = format!("highwater-cut.a.1-0.00000000000000000003.{label}");
+        let (text, result) = dump(&write(&directory, &name, &batch(6)), &["--records"]);
+        assert!(result.is_ok() && text.contains("value") == is_segment, "{name}: {text}");
+    }
+    assert!(!dump(directory.path(), &["--records"]).0.contains("value"));
+}

@@ -127,8 +127,12 @@ impl GroupArguments {
             })?,
         };
         let of = DeadLetterTopic { group: group.to_owned(), topic };
-        if !of.is_created_on_demand() && topic_id(&mut cluster, &of.topic).await?.is_none() {
-            return Err(CommandError::Failed(missing_topic(&of.topic)));
+        if topic_id(&mut cluster, &of.topic).await?.is_none() {
+            if !of.is_created_on_demand() {
+                return Err(CommandError::Failed(missing_topic(&of.topic)));
+            }
+            // A misspelt group would seem to have no dead letters.
+            cluster.describe_share_group(group).await?;
         }
         Ok((ClusterAccess::new(cluster), of))
     }

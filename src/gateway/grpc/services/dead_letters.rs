@@ -29,7 +29,7 @@ impl DeadLetters for Services {
     ) -> Reply<ListDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
         let of =
-            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)?;
+            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic).await?;
         let options = ListOptions {
             filter: filter(request.filter)?,
             state: state(request.state)?,
@@ -53,7 +53,7 @@ impl DeadLetters for Services {
     ) -> Reply<RedriveDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
         let Call { session, context, .. } = &call;
-        let of = dead_letters::find_topic(session, &request.group, request.dead_letter_topic)?;
+        let of = dead_letters::find_topic(session, &request.group, request.dead_letter_topic).await?;
         let options = RedriveOptions {
             filter: filter(request.filter)?,
             to: request.target_topic,
@@ -79,7 +79,7 @@ impl DeadLetters for Services {
     ) -> Reply<PurgeDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
         let of =
-            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)?;
+            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic).await?;
         let options = PurgeOptions {
             only_redriven: request.only_redriven,
             mode: mode(request.dry_run),

@@ -206,7 +206,7 @@ pub(super) async fn list_dead_letters(
 ) -> Result<Response, ApiError> {
     let DeadLettersQuery { dlq, topic, cause, key, contains, header, text, state, limit, cursor } =
         query;
-    let of = dead_letters::find_topic(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq).await?;
     let filter =
         DeadLetterFilter { topic, cause, key, contains, header, text, dead_letter: None }.into();
     let options = ListOptions {
@@ -237,7 +237,7 @@ pub(super) async fn redrive_dead_letters(
     Json(request): Json<RedriveRequest>,
 ) -> Result<Response, ApiError> {
     let RedriveRequest { dlq, filter, to, skip_lost, dry_run, limit, cursor } = request;
-    let of = dead_letters::find_topic(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq).await?;
     let filter = Filter::from(filter.unwrap_or_default());
     if [&filter.contains, &filter.text].iter().any(|text| text.as_deref() == Some("")) {
         let text = "an empty `contains` or `text` matches every dead letter; leave it out";
@@ -277,7 +277,7 @@ pub(super) async fn purge_dead_letters(
     Json(request): Json<PurgeRequest>,
 ) -> Result<Response, ApiError> {
     let PurgeRequest { dlq, only_redriven, dry_run, cursor } = request;
-    let of = dead_letters::find_topic(&session, &group, dlq)?;
+    let of = dead_letters::find_topic(&session, &group, dlq).await?;
     let options = PurgeOptions { only_redriven, mode: mode(dry_run), cursor };
     let done = dead_letters::purge(&session, &of, options, &services.context.stopping).await?;
     let kept = done.kept.iter().map(|kept| KeptRecord {

@@ -134,7 +134,7 @@ pub(crate) async fn visible_groups(
 }
 
 /// Also returns the state of the group.
-pub(super) async fn members(
+pub(crate) async fn members(
     session: &Session,
     group: &str,
 ) -> Result<(String, Vec<GroupMember>), ApiError> {

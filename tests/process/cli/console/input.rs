@@ -63,4 +63,5 @@ fn config_set_changes_the_log_level() {
     let console = Console::start(&[]);
     console.succeed("config set highwater.log.level=error", b"");
     assert_eq!(console.json("config get --loggers root")[0]["value"], "ERROR");
+    assert!(console.fail("config unset highwater.log.level", b"").contains("choose a level"));
 }
