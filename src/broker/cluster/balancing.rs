@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_broker_peers::router::PartitionRef;
-use highwater_broker_peers::{PeerRequest, Routes};
+use highwater_broker_peers::{Routes, peer_requests};
 use highwater_env::{self as env, Step, off_thread};
 use highwater_metadata::leaders::LiveBrokers;
 use highwater_metadata::rebalance::{self, Traffic};
@@ -31,10 +31,7 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for ReportTraffic {
-    const KEY: i16 = 502;
-    type Response = Vec<LogTraffic>;
-}
+peer_requests! { 502 ReportTraffic -> Vec<LogTraffic>; }
 
 /// The totals of all brokers at one time.
 struct Sample {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use highwater_broker_peers::PeerRequest;
 use highwater_broker_peers::router::PartitionRef;
+use highwater_broker_peers::{PeerRequest, peer_requests};
 use highwater_storage::remote::wal::{AdoptedId, LogId};
 use highwater_types::wire::wire_structs;
 use highwater_types::{LeaderEpoch, Uuid};
@@ -60,16 +60,11 @@ impl PeerRequest for HandOver {
     }
 }
 
-impl PeerRequest for CancelHandOver {
-    const KEY: i16 = 501;
+peer_requests! {
     /// Whether any partition was waiting for the sender.
-    type Response = bool;
-}
-
-impl PeerRequest for StandIn {
-    const KEY: i16 = 503;
+    501 CancelHandOver -> bool;
     /// Whether the receiver reaches the WAL store, and will try.
-    type Response = bool;
+    503 StandIn -> bool;
 }
 
 impl HandOver {

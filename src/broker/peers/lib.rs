@@ -1,8 +1,8 @@
 //! Requests and byte streams between the brokers of a cluster
 //! (`docs/internals/decisions/27-cluster.md`).
 //!
-//! A feature declares its messages with `wire_structs!`, implements `PeerRequest`, and adds its
-//! handler to the [`Routes`] at startup. The transport guarantees:
+//! A feature declares its messages with `wire_structs!`, lists them in `peer_requests!`, and adds
+//! its handler to the [`Routes`] at startup. The transport guarantees:
 //!
 //! - A request is never repeated. After most errors its outcome is unknown, and it may still start.
 //! - The handlers of one sender start in the order of its calls, also across reconnections, though

@@ -27,6 +27,24 @@ pub trait PeerRequest: Wire + 'static {
     }
 }
 
+/// Implements [`PeerRequest`] for each row of the form `key Request -> Response, timeout;`. The
+/// timeout is optional, and a row's doc comment describes the response.
+#[macro_export]
+macro_rules! peer_requests {
+    ($($(#[$doc:meta])* $key:literal $request:ident -> $response:ty $(, $timeout:expr)?;)*) => {$(
+        impl $crate::PeerRequest for $request {
+            const KEY: i16 = $key;
+
+            $(#[$doc])*
+            type Response = $response;
+
+            $(fn timeout(&self) -> ::std::time::Duration {
+                $timeout
+            })?
+        }
+    )*};
+}
+
 /// Gets the sender's id. Returns `None` if the component that serves the request is gone.
 type Handler<R> =
     Arc<dyn Fn(BrokerId, R) -> Option<Step<<R as PeerRequest>::Response>> + Send + Sync>;

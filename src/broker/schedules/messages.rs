@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_broker_partitions::partition::FiringToken;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_log::schedule::firing_log::Target;
 use highwater_types::Offset;
@@ -84,25 +84,12 @@ wire_structs! {
     }
 }
 
-macro_rules! requests {
-    ($($key:literal $request:ident -> $response:ty,)*) => {$(
-        impl PeerRequest for $request {
-            const KEY: i16 = $key;
-            type Response = $response;
-
-            fn timeout(&self) -> Duration {
-                TIMEOUT
-            }
-        }
-    )*};
-}
-
-requests! {
-    200 BeginFirings -> Vec<BegunFiring>,
-    201 AppendFirings -> Vec<AppendedFiring>,
-    202 SearchFiring -> SearchedFiring,
-    // False for a target that the broker does not lead.
-    203 ReleaseHolds -> Vec<bool>,
+peer_requests! {
+    200 BeginFirings -> Vec<BegunFiring>, TIMEOUT;
+    201 AppendFirings -> Vec<AppendedFiring>, TIMEOUT;
+    202 SearchFiring -> SearchedFiring, TIMEOUT;
+    /// False for a target that the broker does not lead.
+    203 ReleaseHolds -> Vec<bool>, TIMEOUT;
 }
 
 pub(crate) fn partition_of(target: &Target) -> PartitionRef {

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use highwater_broker_partitions::partition::Partition;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_config::may_have_schedules;
 use highwater_env::{Step, off_thread};
@@ -35,10 +35,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for FindPendingIds {
-    const KEY: i16 = 205;
+peer_requests! {
     /// `None` for a partition that cannot be read.
-    type Response = Vec<Option<PendingIds>>;
+    205 FindPendingIds -> Vec<Option<PendingIds>>;
 }
 
 /// Returns `None` if that is unknown, because a partition cannot be read. Blocks.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_env::Step;
 use highwater_types::wire::wire_structs;
@@ -24,10 +24,7 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for DescribeSchedules {
-    const KEY: i16 = 204;
-    type Response = Vec<Option<PendingSchedules>>;
-}
+peer_requests! { 204 DescribeSchedules -> Vec<Option<PendingSchedules>>; }
 
 impl PendingSchedules {
     /// Returns `None` if the partition has no scheduler on this broker that is ready.

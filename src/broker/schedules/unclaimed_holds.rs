@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_broker_partitions::partition::Partition;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_env::{self as env, Step};
 use highwater_log::schedule::ScheduleIndex;
@@ -39,10 +39,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for FindTargetsInDoubt {
-    const KEY: i16 = 206;
+peer_requests! {
     /// `None` for a source whose scheduler is not ready.
-    type Response = Vec<Option<TargetsInDoubt>>;
+    206 FindTargetsInDoubt -> Vec<Option<TargetsInDoubt>>;
 }
 
 impl Schedules {

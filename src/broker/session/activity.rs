@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use highwater_broker_peers::{PeerRequest, Routes};
+use highwater_broker_peers::{PeerRequest, Routes, peer_requests};
 use highwater_env as env;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::wire::wire_structs;
@@ -47,25 +47,11 @@ wire_structs! {
     }
 }
 
-/// A response is null if the broker has no gateway.
-macro_rules! reports {
-    ($($request:ident = $key:literal -> $report:ident,)*) => {$(
-        impl PeerRequest for $request {
-            const KEY: i16 = $key;
-
-            type Response = Option<$report>;
-
-            fn timeout(&self) -> Duration {
-                REPORT_TIMEOUT
-            }
-        }
-    )*};
-}
-
-reports! {
-    ListSamples = 330 -> SampleList,
-    ListBusiest = 331 -> BusiestList,
-    ListConnections = 332 -> ConnectionList,
+// A response is null if the broker has no gateway.
+peer_requests! {
+    330 ListSamples -> Option<SampleList>, REPORT_TIMEOUT;
+    331 ListBusiest -> Option<BusiestList>, REPORT_TIMEOUT;
+    332 ListConnections -> Option<ConnectionList>, REPORT_TIMEOUT;
 }
 
 /// What the brokers have reported.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::Lookup;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::{PartitionRef, Reach};
 use highwater_coordinator::GroupId;
 use highwater_coordinator::groups::GroupCommand;
@@ -59,14 +59,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for ReadBacklogs {
-    const KEY: i16 = 2;
+peer_requests! {
     /// One for each position, in order.
-    type Response = Vec<Option<Backlog>>;
-
-    fn timeout(&self) -> Duration {
-        REMOTE_TIMEOUT
-    }
+    2 ReadBacklogs -> Vec<Option<Backlog>>, REMOTE_TIMEOUT;
 }
 
 impl Position {

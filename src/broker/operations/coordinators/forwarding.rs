@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use highwater_broker_peers::router::Reach;
-use highwater_broker_peers::{PeerError, PeerRequest};
+use highwater_broker_peers::{PeerError, peer_requests};
 use highwater_coordinator::forwarding::listings::{ListGroups, ListTransactions, Listing};
 use highwater_coordinator::forwarding::{Forwarded, VERSION};
 use highwater_coordinator::groups::{GroupCommand, GroupShard};
@@ -66,14 +66,7 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for CallShard {
-    const KEY: i16 = 320;
-    type Response = CalledShard;
-
-    fn timeout(&self) -> Duration {
-        RESPONSE_TIMEOUT
-    }
-}
+peer_requests! { 320 CallShard -> CalledShard, RESPONSE_TIMEOUT; }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_broker_partitions::partition::PartitionAppendError;
 use highwater_broker_peers::router::{PartitionRef, is_plain_batch};
-use highwater_broker_peers::{PeerError, PeerRequest};
+use highwater_broker_peers::{PeerError, peer_requests};
 use highwater_env::{Pool, Step, off_thread};
 use highwater_log::{LogView, StoredRecord, TimeQuery};
 use highwater_observe::warn;
@@ -52,14 +52,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for AppendDeadLetters {
-    const KEY: i16 = 210;
-    type Response = AppendedDeadLetters;
-}
-
-impl PeerRequest for FindWrittenDeadLetters {
-    const KEY: i16 = 211;
-    type Response = WrittenDeadLetters;
+peer_requests! {
+    210 AppendDeadLetters -> AppendedDeadLetters;
+    211 FindWrittenDeadLetters -> WrittenDeadLetters;
 }
 
 /// The append is serial, so that the batches of one broker keep their order.

@@ -10,7 +10,7 @@ pub(super) mod topics;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_metadata::leaders::LiveBrokers;
 use highwater_types::wire::wire_structs;
 
@@ -29,15 +29,7 @@ wire_structs! {
     struct MetadataApplied {}
 }
 
-impl PeerRequest for AwaitMetadata {
-    const KEY: i16 = 410;
-
-    type Response = MetadataApplied;
-
-    fn timeout(&self) -> Duration {
-        TIMEOUT
-    }
-}
+peer_requests! { 410 AwaitMetadata -> MetadataApplied, TIMEOUT; }
 
 impl Session {
     /// Runs `request`. If the metadata changes meanwhile, also waits for the other brokers.

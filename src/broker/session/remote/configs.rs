@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker_peers::{PeerError, PeerRequest};
+use highwater_broker_peers::{PeerError, peer_requests};
 use highwater_config::{DescribedConfig, Source, Synonym};
 use highwater_metadata::ChangeError;
 use highwater_security::acl::{Operation, Resource};
@@ -76,20 +76,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for DescribeOwnConfigs {
-    const KEY: i16 = 310;
-
-    type Response = Vec<OwnConfig>;
-}
-
-impl PeerRequest for AlterOwnConfigs {
-    const KEY: i16 = 311;
-
-    type Response = Altered;
-
-    fn timeout(&self) -> Duration {
-        ALTER_TIMEOUT
-    }
+peer_requests! {
+    310 DescribeOwnConfigs -> Vec<OwnConfig>;
+    311 AlterOwnConfigs -> Altered, ALTER_TIMEOUT;
 }
 
 impl Session {

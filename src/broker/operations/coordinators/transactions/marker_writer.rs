@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use highwater_broker_partitions::internal_topics::TRANSACTION_STATE;
 use highwater_broker_partitions::partition::PartitionAppendError;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_broker_peers::router::PartitionRef;
 use highwater_coordinator::TransactionalId;
 use highwater_coordinator::runtime::{CallError, ShardRef};
@@ -156,10 +156,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for AppendMarkers {
-    const KEY: i16 = 0;
+peer_requests! {
     /// One for each partition, in order.
-    type Response = Vec<MarkerOutcome>;
+    0 AppendMarkers -> Vec<MarkerOutcome>;
 }
 
 /// Why a partition still needs its marker.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use highwater_broker_partitions::registry::transactions::by_producer;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_coordinator::runtime::ShardView;
 use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome, TransactionShard};
 use highwater_env::{Step, off_thread};
@@ -57,10 +57,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for FindOutcomes {
-    const KEY: i16 = 3;
+peer_requests! {
     /// One for each transaction, in order. Empty if the request is invalid.
-    type Response = Vec<i8>;
+    3 FindOutcomes -> Vec<i8>;
 }
 
 impl Coordinators {

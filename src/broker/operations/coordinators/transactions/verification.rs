@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::peer_requests;
 use highwater_coordinator::forwarding::NamedPartition;
 use highwater_coordinator::transactions::{
     Partitions, TransactionCommand, TransactionError, TransactionShard, requests,
@@ -30,10 +30,9 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for VerifyPartitions {
-    const KEY: i16 = 1;
+peer_requests! {
     /// One for each partition, in order. Empty if the request is invalid.
-    type Response = Vec<ErrorCode>;
+    1 VerifyPartitions -> Vec<ErrorCode>;
 }
 
 type Verdicts = BoxFuture<Vec<Result<(), TransactionError>>>;

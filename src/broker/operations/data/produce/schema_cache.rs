@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use highwater_broker_partitions::context::Context;
 use highwater_broker_peers::router::Router;
-use highwater_broker_peers::{PeerRequest, Routes};
+use highwater_broker_peers::{Routes, peer_requests};
 use highwater_env::{self as env, BytePermit, Clock, Pool, Step};
 use highwater_metadata::Image;
 use highwater_metadata::leaders::SCHEMAS_TOPIC;
@@ -68,24 +68,11 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for LookUpSchemas {
-    const KEY: i16 = 220;
-    type Response = Vec<i8>;
-}
-
-impl PeerRequest for LookUpGuids {
-    const KEY: i16 = 223;
-    type Response = Vec<i8>;
-}
-
-impl PeerRequest for ForgetSchemas {
-    const KEY: i16 = 221;
-    type Response = bool;
-}
-
-impl PeerRequest for CallRegistry {
-    const KEY: i16 = 222;
-    type Response = Option<Bytes>;
+peer_requests! {
+    220 LookUpSchemas -> Vec<i8>;
+    223 LookUpGuids -> Vec<i8>;
+    221 ForgetSchemas -> bool;
+    222 CallRegistry -> Option<Bytes>;
 }
 
 impl DataPlane {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_broker_operations::data::fetch::charged_records;
-use highwater_broker_peers::PeerRequest;
+use highwater_broker_peers::{PeerRequest, peer_requests};
 use highwater_env::ByteBudget;
 use highwater_log::Slice;
 use highwater_types::Offset;
@@ -118,14 +118,11 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for ServeMember {
-    const KEY: i16 = 110;
-    type Response = ServedMember;
-}
-
-impl PeerRequest for ServeFailures {
-    const KEY: i16 = 114;
-    type Response = ServedMember;
+peer_requests! {
+    110 ServeMember -> ServedMember;
+    114 ServeFailures -> ServedMember;
+    112 ReleaseRecords -> bool;
+    113 CountRecords -> Vec<CountedRecords>;
 }
 
 impl PeerRequest for WatchRecords {
@@ -135,16 +132,6 @@ impl PeerRequest for WatchRecords {
     fn timeout(&self) -> Duration {
         self.wait() + WATCH_TIMEOUT
     }
-}
-
-impl PeerRequest for ReleaseRecords {
-    const KEY: i16 = 112;
-    type Response = bool;
-}
-
-impl PeerRequest for CountRecords {
-    const KEY: i16 = 113;
-    type Response = Vec<CountedRecords>;
 }
 
 impl WatchRecords {

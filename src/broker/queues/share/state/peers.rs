@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use highwater_broker_operations::coordinators::{Coordinated, CoordinatorError};
 use highwater_broker_partitions::internal_topics::CONSUMER_OFFSETS;
 use highwater_broker_peers::router::PartitionRef;
-use highwater_broker_peers::{PeerError, PeerRequest, Routes};
+use highwater_broker_peers::{PeerError, Routes, peer_requests};
 use highwater_coordinator::runtime::{CallError, ShardRef, ShardView};
 use highwater_coordinator::share_state::{
     Annotation, DeliveryState, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
@@ -270,19 +270,10 @@ wire_structs! {
     }
 }
 
-impl PeerRequest for CallShareState {
-    const KEY: i16 = 100;
-    type Response = CalledShareState;
-}
-
-impl PeerRequest for ReloadShareState {
-    const KEY: i16 = 101;
-    type Response = bool;
-}
-
-impl PeerRequest for FindDeadLetters {
-    const KEY: i16 = 102;
-    type Response = FoundDeadLetters;
+peer_requests! {
+    100 CallShareState -> CalledShareState;
+    101 ReloadShareState -> bool;
+    102 FindDeadLetters -> FoundDeadLetters;
 }
 
 impl CallShareState {
