@@ -50,6 +50,19 @@ pub enum Codec {
     Zstd,
 }
 
+impl Codec {
+    /// As in a producer's `compression.type`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Gzip => "gzip",
+            Self::Snappy => "snappy",
+            Self::Lz4 => "lz4",
+            Self::Zstd => "zstd",
+        }
+    }
+}
+
 /// The compression of stored batches (`compression.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetCodec {

@@ -147,7 +147,7 @@ impl Request {
                 self.idempotent = Some(header.has_producer_id());
                 // A client leaves a batch uncompressed if that is smaller.
                 if matches!(self.compression, None | Some("none")) {
-                    self.compression = header.codec().ok().map(codec_name);
+                    self.compression = header.codec().ok().map(Codec::name);
                 }
             }
             self.partitions.push(RequestedPartition {
@@ -171,16 +171,6 @@ impl Request {
 
 fn isolation_name(level: i64) -> &'static str {
     if level == 0 { "read_uncommitted" } else { "read_committed" }
-}
-
-fn codec_name(codec: Codec) -> &'static str {
-    match codec {
-        Codec::None => "none",
-        Codec::Gzip => "gzip",
-        Codec::Snappy => "snappy",
-        Codec::Lz4 => "lz4",
-        Codec::Zstd => "zstd",
-    }
 }
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use highwater_config::{Codec, TimestampType};
+use highwater_config::TimestampType;
 use highwater_env::{FileSystem, OpenMode};
 use highwater_records::batch::{BatchHeader, HEADER_LEN, codec_of, increment_sequence};
 use highwater_records::legacy::LegacyMessages;
@@ -169,7 +169,7 @@ fn codec(batch: &StoredBatch<'_>) -> String {
     let attributes = batch.header().map(|header| header.attributes);
     let attributes = attributes.unwrap_or_else(|| i16::from(batch.bytes()[17]));
     match codec_of(attributes) {
-        Ok(codec) => codec_name(codec).to_owned(),
+        Ok(codec) => codec.name().to_owned(),
         Err(unknown) => format!("unknown-{}", unknown.0),
     }
 }
@@ -178,16 +178,6 @@ fn crc(batch: &StoredBatch<'_>) -> u32 {
     match batch.header() {
         Some(header) => header.crc,
         None => u32::from_be_bytes(batch.bytes()[12..].first_chunk().copied().unwrap_or_default()),
-    }
-}
-
-fn codec_name(codec: Codec) -> &'static str {
-    match codec {
-        Codec::None => "none",
-        Codec::Gzip => "gzip",
-        Codec::Snappy => "snappy",
-        Codec::Lz4 => "lz4",
-        Codec::Zstd => "zstd",
     }
 }
 
