@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::sync::Arc;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_app::cluster::Network;
 use highwater_cli_admin::acl::{self, AclCommand};
 use highwater_cli_admin::cluster::{self, ClusterCommand};
@@ -96,8 +96,13 @@ struct Root {
 }
 
 // In the order of the groups in `help`.
+//
+// With `defer`, only the chosen command defines its arguments, which shortens every start. A doc
+// comment on a struct of arguments would then replace the command's, so those have plain comments.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 enum Action {
+    /// Run a throwaway broker for tests and development
     Dev(DevArguments),
     /// Produce each line of standard input as a record
     Produce(produce::ProduceArguments),
@@ -118,6 +123,7 @@ enum Action {
     /// List and cancel the records of schedule topics
     #[command(subcommand)]
     Schedule(ScheduleCommand),
+    /// Say what became of a record: its state in each group, and its dead letter or firing
     Trace(TraceArguments),
     /// List, describe and abort transactions
     #[command(subcommand)]
@@ -162,13 +168,16 @@ enum Action {
     Restore(backup::restore::RestoreArguments),
     /// Verify a stopped node's log directories and report what startup would do; read-only
     Check(check::CheckArguments),
+    /// Show the damage in a stopped node's logs, and remove it with --execute
     Repair(RepairArguments),
     /// Print and verify segments, indexes, snapshots and checkpoints
     Dump(dump::DumpArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
     Bench(BenchCommand),
+    /// Print a shell completion script
     Completion(CompletionArguments),
+    /// Write a manual page for each command
     Man(ManArguments),
 }
 
@@ -185,24 +194,12 @@ impl CommandLine {
     }
 
     fn try_parse(words: &[OsString]) -> Result<Self, clap::Error> {
-        if let Some(broker) = Self::parse_broker_options(words) {
-            return Ok(Self { command: None, broker });
-        }
         let matches = parser().try_get_matches_from(words).map_err(|error| {
             let texts = words.iter().skip(1).map(|word| word.to_str().unwrap_or_default());
             help::with_tip(error, &Vec::from_iter(texts))
         })?;
         let Root { action, broker } = Root::from_arg_matches(&matches)?;
         Ok(Self { command: action.map(|action| AnyCommand(Box::new(action))), broker })
-    }
-
-    /// Returns `None` unless `words` are valid and run a broker. Defining all subcommands would be
-    /// a quarter of that broker's startup time.
-    fn parse_broker_options(words: &[OsString]) -> Option<BrokerArguments> {
-        let parser = BrokerArguments::augment_args(clap::Command::new("highwater"));
-        let parser = parser.disable_help_flag(true);
-        let matches = parser.try_get_matches_from(words).ok()?;
-        BrokerArguments::from_arg_matches(&matches).ok()
     }
 }
 
@@ -270,7 +267,7 @@ impl AnyCommand {
     }
 }
 
-/// The definition of all commands and flags.
+/// The definition of all commands. Their flags appear once it is built.
 pub(super) fn parser() -> clap::Command {
     help::with_grouped_commands(Root::command())
 }

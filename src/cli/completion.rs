@@ -10,7 +10,6 @@ use highwater_cli_base::output::format_count;
 use highwater_cli_base::{CommandError, failed};
 use highwater_env::{create_public_directory, write_public};
 
-/// Print a shell completion script
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -33,7 +32,6 @@ enum Shell {
     Fish,
 }
 
-/// Write a manual page for each command
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

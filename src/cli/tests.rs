@@ -11,6 +11,12 @@ fn run_line(words: &[&str]) -> Result<String, CommandError> {
     Ok(String::from_utf8(out).unwrap())
 }
 
+fn built_parser() -> clap::Command {
+    let mut root = parser();
+    root.build();
+    root
+}
+
 #[test]
 fn the_arguments_are_well_formed() {
     parser().debug_assert();
@@ -21,7 +27,7 @@ fn bootstrap_server_is_an_alias_of_broker() {
     let named = ["topic", "list", "--bootstrap-server", "127.0.0.1:1"];
     let refused = run_line(&named).expect_err("nothing listens on that port").to_string();
     assert!(refused.contains("127.0.0.1:1"), "{refused}");
-    let mut commands = vec![parser()];
+    let mut commands = vec![built_parser()];
     let mut client_commands = 0;
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().cloned());
@@ -37,7 +43,7 @@ fn bootstrap_server_is_an_alias_of_broker() {
 
 #[test]
 fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
-    let mut commands = vec![parser()];
+    let mut commands = vec![built_parser()];
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().cloned());
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();

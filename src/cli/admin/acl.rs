@@ -22,6 +22,7 @@ use highwater_types::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum AclCommand {
     /// List ACLs; for a resource, all that apply to it, including prefixes and the wildcard
     #[command(after_help = "\

@@ -12,6 +12,7 @@ use highwater_kafka_client::{Client, LogDirDescription, PlacedPartition, Route, 
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum DirsCommand {
     /// List log directories with their size and free space
     List(ListArguments),

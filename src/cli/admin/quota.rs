@@ -18,6 +18,7 @@ use highwater_security::usable::check_user_name;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum QuotaCommand {
     /// List all quotas, or those whose entity has the given parts
     #[command(after_help = "\

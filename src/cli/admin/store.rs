@@ -14,6 +14,7 @@ use highwater_storage::remote::{Store, WalStore, check};
 const PASSWORD_VARIABLE: &str = "HIGHWATER_WAL_STORE_PASSWORD";
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum StoreCommand {
     /// Test writes, reads, listings and deletions, and print how long they take
     #[command(after_help = "\

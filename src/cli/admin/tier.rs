@@ -20,6 +20,7 @@ use highwater_types::TopicName;
 use tokio::runtime::Runtime;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum TierCommand {
     /// Download the remote segments of topics, delete their objects, and turn tiering off
     #[command(after_help = "\

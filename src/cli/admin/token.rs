@@ -21,6 +21,7 @@ use highwater_types::Timestamp;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum TokenCommand {
     /// Create a token, and print it with its HMAC
     #[command(after_help = "\

@@ -25,6 +25,7 @@ use serde_json::json;
 const PASSWORD_VARIABLE: &str = "HIGHWATER_NEW_PASSWORD";
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum UserCommand {
     /// List the users with their mechanisms
     List(ListArguments),

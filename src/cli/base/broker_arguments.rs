@@ -16,7 +16,7 @@ use super::read_input;
 /// Where Kafka, and releases up to 0.1 with a properties file, store their data by default.
 const FORMER_DATA_DIR: &str = "/tmp/kafka-logs";
 
-/// The command-line options of the broker.
+// The command-line options of the broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BrokerArguments {
     /// Listener address: host:port, :port for all interfaces, or Kafka's NAME://host:port[,...]

@@ -9,7 +9,6 @@ use highwater_cli_base::broker_arguments::parse_key_value;
 use highwater_security::Secret;
 use highwater_testing::{TestBroker, TestBrokerBuilder, Topic};
 
-/// Run a throwaway broker for tests and development
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The broker listens on a free loopback port. Its data is in a temporary directory under TMPDIR, is \

@@ -15,7 +15,7 @@ use highwater_env::{Env, FileSystem, Overlay};
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::METADATA_DIRECTORY;
 
-/// The options that select a node's log directories.
+// The options that select a node's log directories.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArguments {
     /// Log directories of one node (default: those in the configuration)

@@ -26,6 +26,7 @@ use super::produce::{CodecName, new_batch};
 const FETCH_BYTES: i32 = 4 << 20;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum ScheduleCommand {
     /// List the pending records of a schedule topic in order of due time
     #[command(after_help = "\
@@ -47,7 +48,7 @@ Examples:
     Cancel(CancelArguments),
 }
 
-/// The options that select records of a schedule topic.
+// The options that select records of a schedule topic.
 #[derive(Debug, Args)]
 struct RecordArguments {
     /// Schedule topic

@@ -27,7 +27,6 @@ use super::dlq::topic_of;
 use super::record::{self, Record};
 use super::schedule::{schedule_settings, scheduled_records, to_json as schedule_json};
 
-/// Say what became of a record: its state in each group, and its dead letter or firing
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  highwater trace jobs 0 4711")]
 pub struct TraceArguments {

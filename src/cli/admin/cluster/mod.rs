@@ -24,6 +24,7 @@ use highwater_env::Env;
 const READ_ATTEMPTS_MAX: usize = 10;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum ClusterCommand {
     /// Run a throwaway cluster of three brokers on this machine
     #[command(after_help = "\
@@ -113,7 +114,7 @@ Example:
     Repair(damage::RepairArguments),
 }
 
-/// The options that say where a cluster is.
+// The options that say where a cluster is.
 #[derive(Debug, Args)]
 pub struct ClusterArguments {
     /// The configuration of a broker, with highwater.store and highwater.etcd

@@ -61,7 +61,7 @@ struct Target {
     address: ConnectionArguments,
 }
 
-/// Which settings to show, and how.
+// Which settings to show, and how.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Settings to show (default: all)

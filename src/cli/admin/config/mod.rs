@@ -20,6 +20,7 @@ use highwater_security::tls::TlsListeners;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum ConfigCommand {
     /// List settings with their effective values and sources
     #[command(after_help = "\

@@ -20,6 +20,7 @@ use highwater_kafka_client::{ClientError, Cluster, GroupDescription, GroupType};
 use highwater_types::{PartitionIndex, TopicName};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum GroupCommand {
     /// List consumer groups with their member count and total lag
     #[command(after_help = "\

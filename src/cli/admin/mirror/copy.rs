@@ -23,7 +23,6 @@ use highwater_types::Offset;
 
 use super::refusal;
 
-/// Copy topics and committed offsets from a cluster into a new data directory
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The records keep their offsets, and are copied up to the high watermarks at the start of the \

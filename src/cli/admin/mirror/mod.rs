@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum MirrorCommand {
     /// Show the state, the offsets and the lag of each mirrored partition
     Describe(DescribeArguments),
@@ -40,6 +41,7 @@ Examples:
     Stop(StopArguments),
     /// Compare stopped or failed topics with the source, and mirror them again
     Start(StartArguments),
+    /// Copy topics and committed offsets from a cluster into a new data directory
     Copy(copy::CopyArguments),
 }
 

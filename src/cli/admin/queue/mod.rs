@@ -23,6 +23,7 @@ use super::group::lag::SHARE_OFFSET_RESET;
 use super::group::reset::{self, ResetArguments};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum QueueCommand {
     /// List share groups with their member count and total lag
     #[command(after_help = "Example:\n  highwater queue list")]

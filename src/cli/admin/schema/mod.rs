@@ -12,6 +12,7 @@ use highwater_cli_base::output::OutputArguments;
 use highwater_cli_records::schema::client::{RegistryArguments, RegistryClient};
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum SchemaCommand {
     /// List the subjects with their latest versions, or the versions of one subject
     #[command(after_help = "\
@@ -67,7 +68,7 @@ Examples:
     Mode(subjects::ModeArguments),
 }
 
-/// The options of every subcommand.
+// The options of every subcommand.
 #[derive(Debug, Args)]
 struct SharedArguments {
     #[command(flatten)]

@@ -17,6 +17,7 @@ use regex::Regex;
 use crate::each::for_each_name;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum TopicCommand {
     /// Create a topic
     #[command(after_help = "\

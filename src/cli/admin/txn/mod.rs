@@ -11,6 +11,7 @@ use highwater_cli_base::{CommandError, connect};
 use highwater_types::PartitionIndex;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum TransactionCommand {
     /// List transactional ids with their producer ids and states
     #[command(after_help = "\
@@ -53,7 +54,7 @@ Examples:
     Abort(producers::AbortArguments),
 }
 
-/// The options that select one partition.
+// The options that select one partition.
 #[derive(Debug, Args)]
 pub struct PartitionArguments {
     /// Topic name

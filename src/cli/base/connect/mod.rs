@@ -36,7 +36,7 @@ pub const HEADING: &str = "TLS, SASL and profiles";
 const CLIENT_ID: &str = "highwater-cli";
 pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
 
-/// The connection options shared by all commands that talk to a broker.
+// The connection options shared by all commands that talk to a broker.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectionArguments {
     #[command(flatten)]

@@ -26,7 +26,6 @@ use highwater_types::Offset;
 
 use super::stopped_node::{NodeArguments, allow_unenforced_acls};
 
-/// Show the damage in a stopped node's logs, and remove it with --execute
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Without --execute nothing is changed. All removed data is saved in \

@@ -22,6 +22,7 @@ use super::consume::consumer::{StartPosition, decode, offset_ranges, select_part
 const MEBIBYTE: f64 = 1024.0 * 1024.0;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum BenchCommand {
     /// Produce generated records and print throughput and latency
     #[command(after_help = "\

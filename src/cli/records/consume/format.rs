@@ -11,7 +11,7 @@ use highwater_types::PartitionIndex;
 
 use crate::record::{self, Record};
 
-/// The output options of `consume`.
+// The output options of `consume`.
 #[derive(Clone, Debug, Args)]
 pub struct LineFormat {
     /// Fields to print before the value, in this order

@@ -34,6 +34,7 @@ const PREVIEW_CHARS_MAX: usize = 40;
 const CHUNKS_PER_SECOND: u32 = 10;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum DlqCommand {
     /// List the dead letters of a share group
     #[command(after_help = "\
@@ -156,7 +157,7 @@ pub async fn warn_if_topic_is_missing(cluster: &mut Cluster, group: &str) {
     }
 }
 
-/// A dead letter must meet all conditions.
+// A dead letter must meet all conditions.
 #[derive(Debug, Args)]
 struct FilterArguments {
     /// Only records from this topic
