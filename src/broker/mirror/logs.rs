@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_broker_partitions::partition::{Partition, SyncWaiter};
+use highwater_broker_partitions::registry::Lookup;
 use highwater_broker_partitions::registry::transactions::marker_for;
-use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_log::compaction::unfinished_round_end;
 use highwater_log::schedule::reading::{read_batches, whole_batches};
 use highwater_log::{Origin, StoredBatch, VerifiedBatches, build_marker};
@@ -190,11 +190,7 @@ impl Destination {
         topic: TopicId,
         index: PartitionIndex,
     ) -> Result<Arc<Partition>, DestinationError> {
-        let partition = match self.0.partitions.find_by_id(topic, index) {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.ensure_open()?,
-            Lookup::Unknown => return Err(OpenPartitionError::Removed.into()),
-        };
+        let partition = self.0.partitions.find_by_id(topic, index).ensure_open()?;
         assert!(partition.topic().policy().is_read_only, "only a read-only topic is mirrored");
         Ok(partition)
     }

@@ -15,7 +15,6 @@ use highwater_security::acl::Operation;
 use highwater_types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::sync::{Notify, watch};
 
-use crate::Lookup;
 use crate::session::{Session, SessionFactory, TopicRef};
 
 /// How far the first partition of a topic has been written.
@@ -123,10 +122,8 @@ impl Session {
     /// Cheap enough for every request. `None` if the caller sees no such topic.
     pub fn log_end(&self, topic: &str) -> Option<LogEnd> {
         let topic_id = self.metadata().topic_for_describe(TopicRef::Name(topic))?.id;
-        let offsets = match self.find(TopicRef::Id(topic_id), PartitionIndex::new(0)) {
-            Lookup::Open(partition) => Some(partition.offsets()),
-            Lookup::Closed(_) | Lookup::Unknown => None,
-        };
+        let lookup = self.find(TopicRef::Id(topic_id), PartitionIndex::new(0));
+        let offsets = lookup.as_open().map(|partition| partition.offsets());
         let offsets = offsets.map(|offsets| (offsets.last_stable_offset, offsets.view.log_end));
         Some(LogEnd { topic_id, offsets })
     }

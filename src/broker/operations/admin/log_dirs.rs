@@ -73,11 +73,7 @@ impl Admin {
             return Ok(());
         }
         self.moves.cancel(name);
-        let partition = match lookup {
-            Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.ensure_open()?,
-            Lookup::Unknown => return Err(MoveRequestError::UnknownPartition),
-        };
+        let partition = lookup.ensure_open()?;
         if partition.directory().is_offline() {
             return Err(MoveRequestError::Offline);
         }
@@ -156,12 +152,9 @@ impl Admin {
         let usage = incoming_moves.map(|job| {
             let name = job.name().clone();
             let lookup = self.partitions.find_by_name(name.topic.as_str(), name.partition);
-            let copy_lag = match lookup {
-                Lookup::Open(partition) => {
-                    Some((partition.offsets().view.log_end.get() - job.copied_to().get()).max(0))
-                }
-                Lookup::Closed(_) | Lookup::Unknown => None,
-            };
+            let copy_lag = lookup.as_open().map(|partition| {
+                (partition.offsets().view.log_end.get() - job.copied_to().get()).max(0)
+            });
             PartitionUsage { name, bytes: job.copied_bytes(), copy_lag, is_future: true }
         });
         usage.collect()

@@ -20,7 +20,7 @@ use highwater_coordinator::share::TopicIdPartition;
 use highwater_env::{BoxFuture, Clock, Step, SystemClock, off_thread};
 use highwater_metadata::{Image, Topic};
 use highwater_observe::debug;
-use highwater_types::lag::{LogRange, between};
+use highwater_types::lag::between;
 use highwater_types::wire::wire_structs;
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
@@ -148,7 +148,7 @@ impl<'a> BacklogReader<'a> {
         if lookup.lacks_leader() && partitions.deployment.leaders_can_move() {
             return self.remote.get(&Position { topic: topic.id, index, offset }).copied();
         }
-        let (log_start, high_watermark) = known_range(&lookup)?;
+        let (log_start, high_watermark) = lookup.known_range()?;
         let end = high_watermark.plus(-between(offset, log_start));
         let timestamp = match lookup {
             Lookup::Open(open) if end > offset => self.timestamp_of(&open, offset),
@@ -170,21 +170,6 @@ impl<'a> BacklogReader<'a> {
             debug!(partition = %partition.name(), %error, "failed to read a record timestamp; reporting the lag without an age");
         })
         .unwrap_or_default()
-    }
-}
-
-/// The log start offset and the high watermark, if they are known without opening the log.
-fn known_range(partition: &Lookup) -> Option<LogRange> {
-    match partition {
-        Lookup::Open(open) if !open.is_retired() => {
-            let offsets = open.offsets();
-            Some((offsets.view.log_start, offsets.high_watermark))
-        }
-        Lookup::Closed(closed) => {
-            let end = closed.checkpointed_high_watermark()?;
-            Some((closed.checkpointed_log_start_offset().min(end), end))
-        }
-        Lookup::Open(_) | Lookup::Unknown => None,
     }
 }
 

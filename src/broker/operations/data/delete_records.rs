@@ -123,15 +123,11 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
 }
 
 fn open_and_watch(entry: DeleteRecords, waiter: &Arc<SyncWaiter>) -> OpenedPartition {
-    let partition = match entry.partition {
-        Lookup::Open(partition) => partition,
-        Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
-            OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
-            OpenPartitionError::NotLeader(_) => DeleteRecordsError::NotLeader,
-            _ => DeleteRecordsError::Storage,
-        })?,
-        Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
-    };
+    let partition = entry.partition.ensure_open().map_err(|error| match error {
+        OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
+        OpenPartitionError::NotLeader(_) => DeleteRecordsError::NotLeader,
+        _ => DeleteRecordsError::Storage,
+    })?;
     partition.add_visibility_waiter(waiter);
     Ok((partition, entry.before))
 }

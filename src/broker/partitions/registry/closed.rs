@@ -90,10 +90,6 @@ impl ClosedPartition {
         claimed > self.leader_epoch && self.registry.deployment.leaders_can_move()
     }
 
-    pub fn topic_id(&self) -> TopicId {
-        self.topic.id
-    }
-
     /// Returns the purgatory of fetches that wait for this partition. The first append wakes them.
     pub fn purgatory(&self) -> &FetchPurgatory {
         self.slot.purgatory()

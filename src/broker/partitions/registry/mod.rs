@@ -45,6 +45,8 @@ use highwater_log::TailPool;
 use highwater_metadata::{ConfigResource, Image, MetadataStore, Topic};
 use highwater_observe::Health;
 use highwater_storage::remote::RemoteStorage;
+use highwater_storage::remote::wal::LogId;
+use highwater_types::lag::LogRange;
 use highwater_types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPartition, Uuid};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
@@ -171,6 +173,42 @@ impl Lookup {
             Self::Open(partition) => Some(partition.topic()),
             Self::Closed(closed) => Some(&closed.topic),
             Self::Unknown => None,
+        }
+    }
+
+    pub fn log_id(&self) -> Option<LogId> {
+        match self {
+            Self::Open(partition) => Some(partition.log_id()),
+            Self::Closed(closed) => Some(closed.log_id()),
+            Self::Unknown => None,
+        }
+    }
+
+    pub fn as_open(&self) -> Option<&Arc<Partition>> {
+        if let Self::Open(partition) = self { Some(partition) } else { None }
+    }
+
+    /// Opens the log if necessary. An unknown partition counts as removed. Blocks.
+    pub fn ensure_open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
+        match self {
+            Self::Open(partition) => Ok(Arc::clone(partition)),
+            Self::Closed(closed) => closed.ensure_open(),
+            Self::Unknown => Err(OpenPartitionError::Removed),
+        }
+    }
+
+    /// The log start offset and the high watermark, if they are known without opening the log.
+    pub fn known_range(&self) -> Option<LogRange> {
+        match self {
+            Self::Open(open) if !open.is_retired() => {
+                let offsets = open.offsets();
+                Some((offsets.view.log_start, offsets.high_watermark))
+            }
+            Self::Closed(closed) => {
+                let end = closed.checkpointed_high_watermark()?;
+                Some((closed.checkpointed_log_start_offset().min(end), end))
+            }
+            Self::Open(_) | Self::Unknown => None,
         }
     }
 }

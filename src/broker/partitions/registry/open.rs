@@ -16,7 +16,7 @@ use highwater_types::{DirectoryId, Offset, TopicId, TopicPartition};
 
 use super::recovery_progress::LogRecovery;
 use super::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
-use super::{ClosedPartition, PartitionRegistry};
+use super::{ClosedPartition, Lookup, PartitionRegistry};
 use crate::internal_topics::is_internal;
 use crate::log_dir::{FutureLogOffsets, LogDir};
 use crate::partition::{Partition, SlotState};
@@ -131,9 +131,13 @@ impl ClosedPartition {
         let _ = self.ensure_open();
     }
 
-    /// Returns a copy that refuses to open, for the rest of a request whose first attempt failed.
-    pub fn after_failed_open(&self) -> Self {
-        Self { rejection: self.rejection.or(Some(Rejection::FailedBefore)), ..self.clone() }
+    /// Opens the log. After a failure, the result refuses to open for the rest of the request.
+    /// Blocks.
+    pub fn open_once(&self) -> Lookup {
+        self.ensure_open().map(Lookup::Open).unwrap_or_else(|_| {
+            let rejection = self.rejection.or(Some(Rejection::FailedBefore));
+            Lookup::Closed(Self { rejection, ..self.clone() })
+        })
     }
 
     /// Returns true if this node does not lead the partition, or has released it since the lookup.

@@ -3,8 +3,6 @@
 //! Opening, preparing and closing a log wait for fsyncs of small files, and a disk combines
 //! concurrent fsyncs: recovering 10,000 logs took 3 to 5 s eight at a time, and 1.5 s 32 at a time.
 
-use std::sync::Arc;
-
 use highwater_env as env;
 use tokio::task::JoinError;
 
@@ -54,7 +52,7 @@ impl PartitionRegistry {
         for chunk in lookups.chunks(chunk_len) {
             let chunk = chunk.to_vec();
             tasks.push(env::spawn_blocking(move || {
-                for partition in chunk.iter().filter_map(Lookup::get_or_open) {
+                for partition in chunk.iter().filter_map(|lookup| lookup.ensure_open().ok()) {
                     then(&partition);
                 }
             }));
@@ -71,14 +69,5 @@ impl PartitionRegistry {
 impl Lookup {
     fn is_on_disk(&self) -> bool {
         matches!(self, Self::Closed(closed) if matches!(closed.readable(), Readable::OnDisk))
-    }
-
-    /// Returns the partition, opening it if necessary. Blocks.
-    pub(super) fn get_or_open(&self) -> Option<Arc<Partition>> {
-        match self {
-            Self::Open(partition) => Some(Arc::clone(partition)),
-            Self::Closed(closed) => closed.ensure_open().ok(),
-            Self::Unknown => None,
-        }
     }
 }

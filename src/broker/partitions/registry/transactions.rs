@@ -151,7 +151,7 @@ impl PartitionRegistry {
         shard: PartitionIndex,
         queries: &[OutcomeQuery],
     ) -> Option<Vec<RecordedOutcome>> {
-        let partition = self.find_by_name(TRANSACTION_STATE, shard).get_or_open()?;
+        let partition = self.find_by_name(TRANSACTION_STATE, shard).ensure_open().ok()?;
         let found = search_log(&partition.offsets().view, queries);
         partition.count_read_descriptors();
         found.ok()

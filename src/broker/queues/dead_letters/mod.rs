@@ -332,10 +332,7 @@ impl DeadLetters {
 
     fn open_source(&self, letter: &DeadLetter) -> Option<Arc<Partition>> {
         let SharePartitionKey { topic_id, partition, .. } = letter.key;
-        match self.partitions.find_by_id(topic_id, partition) {
-            Lookup::Open(source) => Some(source),
-            Lookup::Closed(_) | Lookup::Unknown => None,
-        }
+        self.partitions.find_by_id(topic_id, partition).as_open().cloned()
     }
 
     /// Like [`Self::write_batch`], without the dead letters that an earlier attempt has written.

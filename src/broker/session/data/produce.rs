@@ -96,10 +96,7 @@ impl Session {
         topic: TopicRef<'_>,
         partition: PartitionIndex,
     ) -> Option<Offset> {
-        match self.find_for_write(topic, partition) {
-            Lookup::Open(partition) => Some(partition.offsets().view.log_start),
-            Lookup::Closed(_) | Lookup::Unknown => None,
-        }
+        Some(self.find_for_write(topic, partition).as_open()?.offsets().view.log_start)
     }
 
     /// The size of the largest batch that a topic accepts, or `None` if the caller cannot write to

@@ -135,17 +135,8 @@ impl DescribableLog {
     /// been recovered yet.
     pub fn offsets(&self) -> Option<(Offset, Offset)> {
         match &self.0 {
-            Source::Local(Lookup::Open(open))
-                if !open.is_retired() && !open.directory().is_offline() =>
-            {
-                let offsets = open.offsets();
-                Some((offsets.view.log_start, offsets.high_watermark))
-            }
-            Source::Local(Lookup::Closed(closed)) => {
-                let end = closed.checkpointed_high_watermark()?;
-                Some((closed.checkpointed_log_start_offset().min(end), end))
-            }
-            Source::Local(Lookup::Open(_) | Lookup::Unknown) => None,
+            Source::Local(Lookup::Open(open)) if open.directory().is_offline() => None,
+            Source::Local(lookup) => lookup.known_range(),
             Source::Leader(summary) => {
                 let known =
                     summary.as_ref().filter(|summary| summary.high_watermark != Offset::NONE)?;

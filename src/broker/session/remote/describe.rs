@@ -150,8 +150,8 @@ impl Operation for DescribeLogs {
             let (start, end) = log.offsets().unwrap_or((Offset::NONE, Offset::NONE));
             let size = if self.with_sizes { log.size_bytes() } else { None };
             // The local segments are only a cache.
-            let remote_bytes =
-                located.partition().map_or(0, |partition| partition.offsets().view.remote_bytes());
+            let open = located.lookup.as_open();
+            let remote_bytes = open.map_or(0, |partition| partition.offsets().view.remote_bytes());
             let size = size.and_then(|size| i64::try_from(size + remote_bytes).ok());
             (!located.has_moved(&broker)).then(|| LogSummary {
                 log_start_offset: start,

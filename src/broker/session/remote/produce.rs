@@ -181,7 +181,7 @@ impl Producer {
 impl AppendOutcome {
     fn of(appended: Appended, located: &Located) -> Self {
         // A duplicate can be of an earlier epoch.
-        let leader_epoch = located.partition().map_or(LeaderEpoch::NONE, |partition| {
+        let leader_epoch = located.lookup.as_open().map_or(LeaderEpoch::NONE, |partition| {
             let stored = partition.offsets().view.epoch_at(appended.base_offset);
             stored.unwrap_or_else(|| partition.leader_epoch())
         });
@@ -269,7 +269,7 @@ impl Operation for AwaitDurable {
         let waiter = SyncWaiter::new();
         let mut in_log = Vec::with_capacity(parts.len());
         for (located, batch) in &parts {
-            let partition = located.partition().filter(|partition| batch.is_in(partition));
+            let partition = located.lookup.as_open().filter(|partition| batch.is_in(partition));
             if let Some(partition) = &partition {
                 partition.add_sync_waiter(batch.end_offset, &waiter);
             }
@@ -278,7 +278,8 @@ impl Operation for AwaitDurable {
         // After a timeout, each partition's synced offset shows what is still unsynced.
         let _ = broker.env.clock.timeout(self.wait(), waiter.completed()).await;
         let outcomes = parts.iter().zip(in_log).map(|((located, batch), is_in_log)| {
-            let is_durable = located.partition()?.synced_offset() >= batch.end_offset && is_in_log;
+            let is_durable =
+                located.lookup.as_open()?.synced_offset() >= batch.end_offset && is_in_log;
             (is_durable || !located.has_moved(&broker))
                 .then_some(Durability { is_in_log, is_durable })
         });

@@ -15,7 +15,7 @@ use highwater_observe::debug;
 use highwater_types::BrokerId;
 use highwater_types::wire::{StructReader, StructWriter, Wire, WireError, WireStruct};
 
-use crate::{Broker, Lookup, Partition, Step, off_thread};
+use crate::{Broker, Lookup, Step, off_thread};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
 
@@ -204,11 +204,7 @@ impl<O: Operation> LeaderRequest<O> {
 }
 
 pub(super) fn partition_of(lookup: &Lookup) -> PartitionRef {
-    match lookup {
-        Lookup::Open(open) => PartitionRef::new(open.topic().id, open.index()),
-        Lookup::Closed(closed) => PartitionRef::new(closed.topic_id(), closed.name().partition),
-        Lookup::Unknown => PartitionRef::default(),
-    }
+    lookup.log_id().map(|(topic, index)| PartitionRef::new(topic, index)).unwrap_or_default()
 }
 
 fn find(broker: &Broker, partition: PartitionRef) -> Lookup {
@@ -230,13 +226,6 @@ impl Located {
     ) -> Option<Result<T, E>> {
         (result.is_ok() || !self.has_moved(broker)).then_some(result)
     }
-
-    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
-        match &self.lookup {
-            Lookup::Open(partition) => Some(partition),
-            Lookup::Closed(_) | Lookup::Unknown => None,
-        }
-    }
 }
 
 /// Opens the logs that this broker leads. One that fails to open stays closed for this request.
@@ -251,10 +240,7 @@ pub(super) async fn open_logs<Part: Send + 'static>(
     off_thread(move || {
         for (located, _) in &mut parts {
             if let Lookup::Closed(closed) = &located.lookup {
-                located.lookup = match closed.ensure_open() {
-                    Ok(partition) => Lookup::Open(partition),
-                    Err(_) => Lookup::Closed(closed.after_failed_open()),
-                };
+                located.lookup = closed.open_once();
             }
         }
         parts

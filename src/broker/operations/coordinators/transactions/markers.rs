@@ -219,16 +219,10 @@ fn append_blocking(
 
 /// Appends the marker. Blocks if the partition is not open.
 fn append_marker(target: MarkerTarget, marker: &MarkerAppend, now: Timestamp) -> MarkerWrite {
-    let partition = match target.lookup {
-        Lookup::Open(partition) => partition,
-        Lookup::Closed(closed) => match closed.ensure_open() {
-            Ok(partition) => partition,
-            Err(OpenPartitionError::Removed) => {
-                return MarkerWrite::Done(Err(WriteMarkerError::Gone));
-            }
-            Err(error) => return MarkerWrite::Done(Err(error.into())),
-        },
-        Lookup::Unknown => return MarkerWrite::Done(Err(WriteMarkerError::Gone)),
+    let partition = match target.lookup.ensure_open() {
+        Ok(partition) => partition,
+        Err(OpenPartitionError::Removed) => return MarkerWrite::Done(Err(WriteMarkerError::Gone)),
+        Err(error) => return MarkerWrite::Done(Err(error.into())),
     };
     if target.leader_epoch.is_some_and(|epoch| partition.leader_epoch() > epoch) {
         return MarkerWrite::Done(Err(WriteMarkerError::NotLeader));

@@ -370,14 +370,10 @@ fn append_blocking(
     if let Some(rejection) = batch.rejection(request) {
         return Err(rejection);
     }
-    let partition = match &batch.partition {
-        Lookup::Open(partition) => Arc::clone(partition),
-        Lookup::Closed(closed) => closed.ensure_open().map_err(|error| match error {
-            OpenPartitionError::Removed => ProduceError::UnknownPartition,
-            error => ProduceError::Open(error),
-        })?,
-        Lookup::Unknown => return Err(ProduceError::UnknownPartition),
-    };
+    let partition = batch.partition.ensure_open().map_err(|error| match error {
+        OpenPartitionError::Removed => ProduceError::UnknownPartition,
+        error => ProduceError::Open(error),
+    })?;
     partition.wait_for_descriptors();
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);

@@ -53,11 +53,7 @@ impl DataPlane {
 
     fn look_up_again(&self, request: &mut Produce) {
         for batch in &mut request.batches {
-            let (topic, index) = match &batch.partition {
-                Lookup::Open(partition) => partition.log_id(),
-                Lookup::Closed(closed) => closed.log_id(),
-                Lookup::Unknown => continue,
-            };
+            let Some((topic, index)) = batch.partition.log_id() else { continue };
             batch.partition = self.partitions.find_by_id(topic, index);
         }
     }

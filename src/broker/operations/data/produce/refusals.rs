@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker_partitions::partition::{Partition, PartitionAppendError};
-use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
+use highwater_broker_partitions::registry::OpenPartitionError;
 use highwater_env::{ByteBudget, BytePermit, Pool};
 use highwater_log::{AppendError, BatchRejection};
 use highwater_records::batch::{BatchHeader, increment_sequence};
@@ -221,11 +221,7 @@ pub(super) fn may_have_overtaken(
 fn stream_of(batch: &ProduceBatch) -> Option<(Stream, BatchHeader)> {
     let header = BatchHeader::parse(&batch.records)
         .filter(|header| header.has_producer_id() && header.base_sequence >= 0)?;
-    let log = match &batch.partition {
-        Lookup::Open(partition) => partition.log_id(),
-        Lookup::Closed(closed) => closed.log_id(),
-        Lookup::Unknown => return None,
-    };
+    let log = batch.partition.log_id()?;
     Some((Stream { log, producer: header.producer_id }, header))
 }
 

@@ -184,10 +184,7 @@ fn with_open_partitions(mut request: Produce) -> Produce {
         if let Lookup::Closed(closed) = &batch.partition
             && batch.transactional.is_some()
         {
-            batch.partition = match closed.ensure_open() {
-                Ok(partition) => Lookup::Open(partition),
-                Err(_) => Lookup::Closed(closed.after_failed_open()),
-            };
+            batch.partition = closed.open_once();
         }
     }
     request
