@@ -154,6 +154,9 @@ enum BackupError {
          `ulimit -n` or vm.max_map_count to keep more segments open"
     )]
     Changed { path: String },
+    /// An archive that cannot be restored.
+    #[error("{}: {reason}", .path.display())]
+    Damaged { path: PathBuf, reason: String },
     #[error("{}: {source}", .path.display())]
     Io { path: PathBuf, source: io::Error },
 }
@@ -171,23 +174,6 @@ impl BackupError {
 impl From<BackupError> for CommandError {
     fn from(error: BackupError) -> Self {
         Self::Failed(error.to_string())
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum RestoreError {
-    /// The target directories cannot be used, or the archive lacks data from the restore point.
-    #[error("{0}")]
-    Refused(String),
-    #[error("{}: {reason}", .path.display())]
-    Damaged { path: PathBuf, reason: String },
-    #[error("{}: {source}", .path.display())]
-    Io { path: PathBuf, source: io::Error },
-}
-
-impl RestoreError {
-    fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
-        move |source| Self::Io { path: path.to_owned(), source }
     }
 }
 

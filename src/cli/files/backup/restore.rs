@@ -28,9 +28,7 @@ use super::finalize::{LOST_AND_FOUND, directories, finalize_log_dir, mark_compac
 use super::manifest::{self, Manifest, Member};
 use super::rewind::{RestorePoint, RewindSummary, metadata_directory, rewind};
 use super::series::select;
-use super::{
-    CHUNK_BYTES, RestoreError, STANDARD_STREAM, summary, warn_about_problems, with_suffix,
-};
+use super::{BackupError, CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 
 /// The file that marks an unfinished restore and identifies its archive.
 const MARKER: &str = "highwater-restore.json";
@@ -88,8 +86,7 @@ pub fn run(arguments: &RestoreArguments, out: &mut dyn Write) -> Result<(), Comm
     let archive =
         select(env.files.as_ref(), &arguments.archive, arguments.at, arguments.incomplete)?;
     let arguments = &RestoreArguments { archive, ..arguments.clone() };
-    let (manifest, rewound) =
-        restore(&env, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
+    let (manifest, rewound) = restore(&env, arguments)?;
     warn_about_problems(&manifest);
     let places = joined(arguments.data_dir.iter().map(|path| path.display()), ", ");
     let destination =
@@ -150,12 +147,12 @@ fn write_rewind_summary(
 fn restore(
     env: &Env,
     arguments: &RestoreArguments,
-) -> Result<(Manifest, Option<RewindSummary>), RestoreError> {
+) -> Result<(Manifest, Option<RewindSummary>), BackupError> {
     let disk = &env.files;
     let files = disk.as_ref();
     let archive = arguments.archive.as_path();
     let log_dirs = arguments.data_dir.as_slice();
-    let file = files.open(archive, OpenMode::ReadOnly).map_err(RestoreError::at(archive))?;
+    let file = files.open(archive, OpenMode::ReadOnly).map_err(BackupError::at(archive))?;
     for directory in log_dirs {
         claim(files, archive, &file, directory)?;
     }
@@ -186,25 +183,25 @@ fn restore(
     skip_issued_ids(env, log_dirs, &manifest)?;
     let mut absent = manifest.synced_offsets.clone();
     for directory in log_dirs {
-        for name in directories(files, directory).map_err(RestoreError::at(directory))? {
+        for name in directories(files, directory).map_err(BackupError::at(directory))? {
             absent.remove(&name);
         }
     }
     for directory in log_dirs {
-        mark_compaction(files, directory, &manifest).map_err(RestoreError::at(directory))?;
+        mark_compaction(files, directory, &manifest).map_err(BackupError::at(directory))?;
         finalize_log_dir(disk, directory, &manifest, &absent)
-            .map_err(RestoreError::at(directory))?;
+            .map_err(BackupError::at(directory))?;
     }
     for (root, identity) in &found.identities {
         let path = log_dirs[*root].join(MetaProperties::FILE_NAME);
-        write_atomically(files, &path, identity).map_err(RestoreError::at(&path))?;
+        write_atomically(files, &path, identity).map_err(BackupError::at(&path))?;
     }
     // The markers are removed only once every directory has its `meta.properties`, so that a
     // restore interrupted at this point can still be resumed.
     for directory in log_dirs {
         let path = directory.join(MARKER);
-        files.remove_file(&path).map_err(RestoreError::at(&path))?;
-        files.sync_dir(directory).map_err(RestoreError::at(directory))?;
+        files.remove_file(&path).map_err(BackupError::at(&path))?;
+        files.sync_dir(directory).map_err(BackupError::at(directory))?;
     }
     Ok((manifest, rewound))
 }
@@ -214,22 +211,22 @@ fn skip_issued_ids(
     env: &Env,
     log_dirs: &[PathBuf],
     manifest: &Manifest,
-) -> Result<(), RestoreError> {
+) -> Result<(), BackupError> {
     let directory = metadata_directory(env.files.as_ref(), log_dirs)?;
     skip_ids(env, &directory, &manifest.cluster_id)
-        .map_err(|error| RestoreError::Refused(format!("cannot skip issued ids: {error}")))
+        .map_err(|error| BackupError::Refused(format!("cannot skip issued ids: {error}")))
 }
 
-fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> RestoreError {
-    RestoreError::Refused(format!(
+fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> BackupError {
+    BackupError::Refused(format!(
         "the archive has {} log directories but {} were specified; pass one --data-dir for each",
         manifest.directories,
         log_dirs.len()
     ))
 }
 
-fn damaged(archive: &Path, reason: String) -> RestoreError {
-    RestoreError::Damaged { path: archive.to_owned(), reason: printable(&reason).into_owned() }
+fn damaged(archive: &Path, reason: String) -> BackupError {
+    BackupError::Damaged { path: archive.to_owned(), reason: printable(&reason).into_owned() }
 }
 
 /// Claims an empty directory, or one that holds an interrupted restore of the same archive.
@@ -238,14 +235,14 @@ fn claim(
     archive: &Path,
     file: &Arc<dyn File>,
     directory: &Path,
-) -> Result<(), RestoreError> {
-    let failed = || RestoreError::at(directory);
+) -> Result<(), BackupError> {
+    let failed = || BackupError::at(directory);
     files.create_dir_all(directory).map_err(failed())?;
-    let mark = marker(file.as_ref()).map_err(RestoreError::at(archive))?;
+    let mark = marker(file.as_ref()).map_err(BackupError::at(archive))?;
     let path = directory.join(MARKER);
     match files.read(&path).map_err(failed())? {
         Some(found) if found == mark => Ok(()),
-        Some(_) => Err(RestoreError::Refused(format!(
+        Some(_) => Err(BackupError::Refused(format!(
             "{} holds an unfinished restore of another archive; remove it or choose an empty \
              directory",
             directory.display()
@@ -253,7 +250,7 @@ fn claim(
         None if is_empty(files, directory).map_err(failed())? => {
             write_atomically(files, &path, &mark).map_err(failed())
         }
-        None => Err(RestoreError::Refused(format!(
+        None => Err(BackupError::Refused(format!(
             "{} is not empty: choose an empty directory, or one that does not exist",
             directory.display()
         ))),
@@ -288,8 +285,8 @@ pub(super) fn identities_in(
     let file = files.open(archive, OpenMode::ReadOnly)?;
     let identities = match unpack(files, archive, file, &[]) {
         Ok(found) => found.identities,
-        Err(RestoreError::Io { source, .. }) => return Err(source),
-        Err(RestoreError::Damaged { .. } | RestoreError::Refused(_)) => BTreeMap::new(),
+        Err(BackupError::Io { source, .. }) => return Err(source),
+        Err(_) => BTreeMap::new(),
     };
     Ok(identities.values().filter_map(|bytes| MetaProperties::decode(bytes).ok()).collect())
 }
@@ -300,14 +297,14 @@ fn unpack(
     archive: &Path,
     file: Arc<dyn File>,
     log_dirs: &[PathBuf],
-) -> Result<Unpacked, RestoreError> {
-    let len = file.len().map_err(RestoreError::at(archive))?;
+) -> Result<Unpacked, BackupError> {
+    let len = file.len().map_err(BackupError::at(archive))?;
     let progress =
         Progress::for_copy(if log_dirs.is_empty() { "checked" } else { "restored" }, len);
     let mut reader = ArchiveReader { file, position: 0, progress, failure: None };
     let unpacked = unpack_members(files, archive, &mut reader, log_dirs);
     // The decoders report a failed read like invalid bytes, although the archive may be intact.
-    reader.failure.map_or(unpacked, |error| Err(RestoreError::at(archive)(error)))
+    reader.failure.map_or(unpacked, |error| Err(BackupError::at(archive)(error)))
 }
 
 fn unpack_members(
@@ -315,7 +312,7 @@ fn unpack_members(
     archive: &Path,
     reader: &mut ArchiveReader,
     log_dirs: &[PathBuf],
-) -> Result<Unpacked, RestoreError> {
+) -> Result<Unpacked, BackupError> {
     let reader = BufReader::with_capacity(CHUNK_BYTES, reader);
     let corrupt = |error: io::Error| {
         damaged(archive, format!("the archive is damaged or truncated: {error}"))
@@ -363,7 +360,7 @@ fn member(
     path: &Path,
     entry: &mut impl Read,
     unpacked: &mut Unpacked,
-) -> Result<(), RestoreError> {
+) -> Result<(), BackupError> {
     let corrupt = |error: io::Error| damaged(archive, format!("{}: {error}", path.display()));
     let member_path = path.display().to_string();
     let is_identity = destination.relative_path == Path::new(MetaProperties::FILE_NAME);
@@ -389,16 +386,16 @@ fn member(
         return Ok(());
     }
     let mut sink =
-        Sink::open(files, destination.target.as_deref()).map_err(RestoreError::at(path))?;
+        Sink::open(files, destination.target.as_deref()).map_err(BackupError::at(path))?;
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let read = entry.read(&mut buffer).map_err(corrupt)?;
         if read == 0 {
             break;
         }
-        sink.write(&buffer[..read]).map_err(RestoreError::at(path))?;
+        sink.write(&buffer[..read]).map_err(BackupError::at(path))?;
     }
-    let (bytes, crc) = sink.finish(files).map_err(RestoreError::at(path))?;
+    let (bytes, crc) = sink.finish(files).map_err(BackupError::at(path))?;
     unpacked.members.push(Member { path: member_path, bytes, crc });
     Ok(())
 }
@@ -493,14 +490,14 @@ fn check_letter_case(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
     manifest: &Manifest,
-) -> Result<(), RestoreError> {
+) -> Result<(), BackupError> {
     let parents = manifest.members.iter().filter_map(|member| member.path.rsplit_once('/'));
     let Some([first, second]) = find_case_collision(parents.map(|(parent, _)| parent)) else {
         return Ok(());
     };
     for root in log_dirs {
-        if ignores_case(files, root, MARKER).map_err(RestoreError::at(root))? {
-            return Err(RestoreError::Refused(format!(
+        if ignores_case(files, root, MARKER).map_err(BackupError::at(root))? {
+            return Err(BackupError::Refused(format!(
                 "the file system of {} ignores case, so it cannot hold both {} and {}; restore to a \
                  case-sensitive volume",
                 root.display(),
@@ -517,18 +514,18 @@ fn remove_extra_files(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
     manifest: &Manifest,
-) -> Result<(), RestoreError> {
+) -> Result<(), BackupError> {
     let members: HashSet<&str> =
         manifest.members.iter().map(|member| member.path.as_str()).collect();
     for (at, root) in log_dirs.iter().enumerate() {
-        for partition in directories(files, root).map_err(RestoreError::at(root))? {
+        for partition in directories(files, root).map_err(BackupError::at(root))? {
             let path = root.join(&partition);
-            for entry in files.list(&path).map_err(RestoreError::at(&path))? {
+            for entry in files.list(&path).map_err(BackupError::at(&path))? {
                 let relative_path = format!("{partition}/{}", entry.name);
                 let member = manifest::archived_path(manifest.directories, at, &relative_path);
                 if !members.contains(member.as_str()) {
                     let left = path.join(&entry.name);
-                    files.remove_file(&left).map_err(RestoreError::at(&left))?;
+                    files.remove_file(&left).map_err(BackupError::at(&left))?;
                 }
             }
         }

@@ -33,10 +33,11 @@ pub(super) struct Coordinators {
 /// The constraints that the coordinator state puts on each partition.
 #[derive(Debug, Default)]
 pub(super) struct Constraints {
-    committed: BTreeMap<TopicPartition, Offset>,
-    decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
+    pub committed: BTreeMap<TopicPartition, Offset>,
+    /// The producers whose transaction was decided, so that all of its records existed.
+    pub decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.
-    ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, Ongoing>>,
+    pub ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, Ongoing>>,
     /// The start times of those among them that have no timeout.
     two_phase: BTreeMap<TopicPartition, BTreeMap<ProducerId, Timestamp>>,
     /// The highest epoch of each producer id that a transactional id has.
@@ -126,23 +127,9 @@ impl Coordinators {
 }
 
 impl Constraints {
-    pub fn all_committed(&self) -> &BTreeMap<TopicPartition, Offset> {
-        &self.committed
-    }
-
     /// The highest committed offset. All records below it existed at the restore point.
     pub fn committed(&self, partition: &TopicPartition) -> Offset {
         self.committed.get(partition).copied().unwrap_or(Offset::ZERO)
-    }
-
-    /// The producers whose transaction was decided, so that all of its records existed.
-    pub fn decided(&self, partition: &TopicPartition) -> Option<&BTreeMap<ProducerId, Decision>> {
-        self.decided.get(partition)
-    }
-
-    /// The producers whose transaction was not decided.
-    pub fn ongoing(&self, partition: &TopicPartition) -> Option<&BTreeMap<ProducerId, Ongoing>> {
-        self.ongoing.get(partition)
     }
 
     /// The producers and start times of the open transactions that an external system decides.

@@ -35,7 +35,7 @@ use self::compaction::CompactionCheck;
 use self::coordinators::{Constraints, Coordinators, ShareStatesAt};
 use self::moved_records::{MovedRecords, WaitingLetters};
 use self::point::{ClockSetBack, Evidence, TruncationFinder};
-use super::RestoreError;
+use super::BackupError;
 use super::manifest::Manifest;
 use super::schedule_indexes::is_schedule;
 use super::snapshot::{Role, is_share_state, role};
@@ -70,10 +70,10 @@ pub(super) fn rewind(
     log_dirs: &[PathBuf],
     manifest: &Manifest,
     point: RestorePoint,
-) -> Result<RewindSummary, RestoreError> {
+) -> Result<RewindSummary, BackupError> {
     if point.at > manifest.snapshot_time {
         let taken = format_timestamp(manifest.snapshot_time);
-        return Err(RestoreError::Refused(format!(
+        return Err(BackupError::Refused(format!(
             "the restore point is after the archive's snapshot time, {taken}"
         )));
     }
@@ -93,7 +93,7 @@ pub(super) fn rewind(
     let (logs, later) = rewinder.list_partitions(log_dirs, &metadata.image)?;
     let coordinators = rewinder.read_unfinished_work(&logs, &metadata.image)?;
     for directory in &later {
-        rewinder.remove_partition(directory).map_err(RestoreError::at(directory))?;
+        rewinder.remove_partition(directory).map_err(BackupError::at(directory))?;
     }
     if manifest.cleaner_offsets.is_none() {
         let text = "a version 1 archive does not record which logs were compacted";
@@ -102,11 +102,11 @@ pub(super) fn rewind(
     let constraints = rewinder.rewind_all(&logs, &metadata.image, coordinators)?;
     rewinder.summary.consumed_without_log = positions_in_deleted_topics(&metadata, &constraints);
     for root in log_dirs {
-        trim_log_starts(files, root, &logs).map_err(RestoreError::at(root))?;
+        trim_log_starts(files, root, &logs).map_err(BackupError::at(root))?;
     }
     let RewindSummary { missing, .. } = &rewinder.summary;
     if !missing.is_empty() && !point.incomplete {
-        return Err(RestoreError::Refused(format!(
+        return Err(BackupError::Refused(format!(
             "the archive lacks data needed to restore to {}:\n  {}\nUse an older archive, or \
              pass --incomplete to restore without that data",
             format_timestamp(point.at),
@@ -119,11 +119,11 @@ pub(super) fn rewind(
 pub(super) fn metadata_directory(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
-) -> Result<PathBuf, RestoreError> {
+) -> Result<PathBuf, BackupError> {
     let mut directory = log_dirs[0].join(METADATA_DIRECTORY);
     for root in log_dirs {
         let path = root.join(METADATA_DIRECTORY);
-        if files.stat(&path).map_err(RestoreError::at(&path))?.is_some() {
+        if files.stat(&path).map_err(BackupError::at(&path))?.is_some() {
             directory = path;
         }
     }
@@ -135,22 +135,22 @@ fn rewind_metadata(
     log_dirs: &[PathBuf],
     manifest: &Manifest,
     at: Timestamp,
-) -> Result<metadata_log::Rewound, RestoreError> {
+) -> Result<metadata_log::Rewound, BackupError> {
     let directory = metadata_directory(files, log_dirs)?;
     metadata_log::rewind(files, &directory, &manifest.cluster_id, at).map_err(|error| match error {
-        MetadataLogError::Load(error) => RestoreError::Refused(error.to_string()),
-        MetadataLogError::TooEarly { from } => RestoreError::Refused(format!(
+        MetadataLogError::Load(error) => BackupError::Refused(error.to_string()),
+        MetadataLogError::TooEarly { from } => BackupError::Refused(format!(
             "the archive covers {} to {}",
             format_timestamp(from),
             format_timestamp(manifest.snapshot_time)
         )),
         MetadataLogError::ClockSetBack { before, after } => clock_set_back_error(before, after),
-        MetadataLogError::Io { path, source } => RestoreError::Io { path, source },
+        MetadataLogError::Io { path, source } => BackupError::Io { path, source },
     })
 }
 
-fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RestoreError {
-    RestoreError::Refused(format!(
+fn clock_set_back_error(before: Timestamp, after: Timestamp) -> BackupError {
+    BackupError::Refused(format!(
         "the node's clock was set back from {} to {}: choose a restore point before or after \
          both times",
         format_timestamp(before),
@@ -201,7 +201,7 @@ fn positions_in_deleted_topics(
             topic.partition(name.partition).is_some() && was_deleted(metadata, topic.id)
         })
     };
-    let positions = constraints.all_committed().iter();
+    let positions = constraints.committed.iter();
     let positions = positions.filter(|(name, offset)| **offset > Offset::ZERO && is_lost(name));
     positions.map(|(name, offset)| (name.to_string(), *offset)).collect()
 }
@@ -216,8 +216,8 @@ struct KeptPartition {
 }
 
 impl KeptPartition {
-    fn io_error(&self) -> impl FnOnce(io::Error) -> RestoreError + '_ {
-        RestoreError::at(&self.directory)
+    fn io_error(&self) -> impl FnOnce(io::Error) -> BackupError + '_ {
+        BackupError::at(&self.directory)
     }
 }
 
@@ -235,16 +235,16 @@ impl<'a> Rewinder<'a> {
         &self,
         log_dirs: &[PathBuf],
         image: &Image,
-    ) -> Result<(Vec<KeptPartition>, Vec<PathBuf>), RestoreError> {
+    ) -> Result<(Vec<KeptPartition>, Vec<PathBuf>), BackupError> {
         let mut kept = Vec::new();
         let mut later = Vec::new();
         let log_starts = read_log_starts(self.files, log_dirs)?;
         for root in log_dirs {
-            for entry in self.files.list(root).map_err(RestoreError::at(root))? {
+            for entry in self.files.list(root).map_err(BackupError::at(root))? {
                 let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
                 let directory = root.join(&entry.name);
                 if existed_at_restore_point(self.files, &directory, &name, image)
-                    .map_err(RestoreError::at(&directory))?
+                    .map_err(BackupError::at(&directory))?
                 {
                     let role = role(&entry.name);
                     let log_start = log_starts.get(&name).copied().unwrap_or(Offset::ZERO);
@@ -264,7 +264,7 @@ impl<'a> Rewinder<'a> {
         &mut self,
         logs: &[KeptPartition],
         image: &Image,
-    ) -> Result<Coordinators, RestoreError> {
+    ) -> Result<Coordinators, BackupError> {
         let mut coordinators = Coordinators::default();
         let mut waiting = BTreeMap::new();
         for kept in logs.iter().filter(|kept| is_share_state(&kept.name.to_string())) {
@@ -309,7 +309,7 @@ impl<'a> Rewinder<'a> {
         logs: &[KeptPartition],
         image: &Image,
         mut coordinators: Coordinators,
-    ) -> Result<Constraints, RestoreError> {
+    ) -> Result<Constraints, BackupError> {
         for kept in logs.iter().filter(|kept| kept.role == Role::Transactions) {
             let log = self.truncate(kept, &Constraints::default())?;
             coordinators.read_transactions(&log).map_err(kept.io_error())?;
@@ -338,7 +338,7 @@ impl<'a> Rewinder<'a> {
         Ok(constraints)
     }
 
-    fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, RestoreError> {
+    fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, BackupError> {
         let states = ShareStatesAt::read(&self.find(kept)?, self.at);
         let states = states.map_err(kept.io_error())?;
         self.summary.missing.extend(states.incomplete_groups().into_iter().map(|group| {
@@ -347,7 +347,7 @@ impl<'a> Rewinder<'a> {
         Ok(states)
     }
 
-    fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, RestoreError> {
+    fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, BackupError> {
         RestoredLog::find(self.files, &kept.directory).map_err(kept.io_error())
     }
 
@@ -356,14 +356,14 @@ impl<'a> Rewinder<'a> {
         &mut self,
         kept: &KeptPartition,
         constraints: &Constraints,
-    ) -> Result<RestoredLog<'a>, RestoreError> {
+    ) -> Result<RestoredLog<'a>, BackupError> {
         let log = self.find(kept)?;
         let mut finder = TruncationFinder::new(Evidence {
             at: self.at,
             is_coordinator_log: kept.role != Role::Records,
             committed: constraints.committed(&kept.name),
-            decided: constraints.decided(&kept.name),
-            ongoing: constraints.ongoing(&kept.name),
+            decided: constraints.decided.get(&kept.name),
+            ongoing: constraints.ongoing.get(&kept.name),
             issued_epochs: &constraints.issued_epochs,
         });
         log.for_each_batch(|place, batch| finder.observe(place, batch).map_err(WalkError::Clock))
@@ -487,11 +487,11 @@ fn existed_at_restore_point(
 fn read_log_starts(
     files: &dyn FileSystem,
     log_dirs: &[PathBuf],
-) -> Result<OffsetCheckpoint, RestoreError> {
+) -> Result<OffsetCheckpoint, BackupError> {
     let mut all = OffsetCheckpoint::new();
     for root in log_dirs {
         for (name, offset) in
-            Checkpoint::LogStart.read_in(files, root).map_err(RestoreError::at(root))?
+            Checkpoint::LogStart.read_in(files, root).map_err(BackupError::at(root))?
         {
             let highest = all.entry(name).or_insert(offset);
             *highest = offset.max(*highest);
