@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_broker_operations::admin::Admin;
 use highwater_broker_partitions::partition::Partition;
 use highwater_coordinator::groups::{GroupCommand, GroupReply, GroupShard};
-use highwater_coordinator::transactions::{OutcomeQuery, RecordedOutcome, TransactionShard};
+use highwater_coordinator::transactions::TransactionShard;
 use highwater_log::tiering::LogOwner;
 use highwater_types::{BrokerId, Offset, PartitionIndex};
 
@@ -61,15 +61,6 @@ impl Broker {
 
     pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
         self.coordinators.open_transactions()
-    }
-
-    /// Looks up transactions in `__transaction_state`. A result is `None` if a partition that may
-    /// have it cannot be read. Blocks.
-    pub fn read_transaction_outcomes(
-        &self,
-        queries: &[OutcomeQuery],
-    ) -> Vec<Option<RecordedOutcome>> {
-        self.partitions.read_outcomes(queries)
     }
 
     pub fn stop_transactions(&self) {

@@ -75,11 +75,6 @@ impl SessionFactory {
 }
 
 impl Session {
-    /// Returns `None` until `__consumer_offsets` exists, and while no broker is live.
-    pub fn coordinator_of_group(&self, group: &str) -> Option<BrokerId> {
-        self.group_coordinator(group)
-    }
-
     /// The leader epoch in which this broker coordinates `group`, if it does. On a single node it
     /// never changes.
     pub fn coordinator_epoch(&self, group: &str) -> Option<LeaderEpoch> {

@@ -146,7 +146,7 @@ impl Link {
             Destination::Controller if self.sessions.is_controller() => Some(own_id),
             // This broker may be named before it has adopted the controller's topics.
             Destination::Controller => self.sessions.controller().filter(|id| *id != own_id),
-            Destination::Coordinator(group) => self.session.coordinator_of_group(group),
+            Destination::Coordinator(group) => self.session.group_coordinator(group),
         };
         match broker {
             Some(broker) if broker == own_id => Place::Here,

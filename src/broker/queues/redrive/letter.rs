@@ -177,7 +177,7 @@ impl Filter {
             && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
             && self.contains.as_ref().is_none_or(|text| contains(value, text))
             && self.text.as_ref().is_none_or(|text| shows(letter, text))
-            && self.header.as_ref().is_none_or(|wanted| has_header(letter, wanted))
+            && self.header.as_ref().is_none_or(|wanted| has_header(record, wanted))
     }
 
     /// The stored form, in the id of a redrive's consumer group. Empty without conditions.
@@ -224,8 +224,8 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 /// `wanted` is `name` or `name=value`.
-fn has_header(letter: &Letter, wanted: &str) -> bool {
-    letter.record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
+pub fn has_header(record: &OwnedRecord, wanted: &str) -> bool {
+    record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
         Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
         None => name == wanted,
     })

@@ -19,7 +19,7 @@ use highwater_env::BytePermit;
 use highwater_log::OwnedRecord;
 use highwater_types::{Offset, PartitionIndex, TopicId};
 
-pub use self::letter::{Cause, Filter, Letter, Location, is_redriven};
+pub use self::letter::{Cause, Filter, Letter, Location, has_header, is_redriven};
 pub use self::list::{DeadLetter, ListOptions, Page, list};
 pub use self::positions::LetterState;
 pub use self::purge::{Kept, PurgeOptions, Purged, purge};

@@ -153,10 +153,9 @@ impl Group {
     pub(super) fn stats(&self) -> ShareGroupStats {
         let mut acquired_records = 0;
         let mut waiting_records = 0;
-        for partition in self.loaded_partitions() {
-            let (acquired, waiting) = partition.acquired_and_waiting_records();
-            acquired_records += acquired;
-            waiting_records += waiting;
+        for states in self.loaded_partitions().iter().filter_map(|loaded| loaded.record_states()) {
+            acquired_records += states.acquired;
+            waiting_records += states.waiting;
         }
         let sessions = self.sessions.lock().len();
         let group = Arc::clone(&self.name);

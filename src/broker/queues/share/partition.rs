@@ -172,11 +172,6 @@ impl SharePartition {
         }
     }
 
-    pub(super) fn acquired_and_waiting_records(&self) -> (i64, i64) {
-        let Phase::Active(active) = &self.guarded.lock().phase else { return (0, 0) };
-        (active.records.acquired_records(), active.records.waiting_records())
-    }
-
     pub(super) fn record_states(&self) -> Option<super::RecordStates> {
         let Phase::Active(active) = &self.guarded.lock().phase else { return None };
         Some(active.records.record_states())

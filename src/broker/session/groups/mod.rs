@@ -31,7 +31,7 @@ impl Session {
         self.broker().coordinators.ensure_group_topic()
     }
 
-    /// Returns `None` until `__consumer_offsets` exists.
+    /// Returns `None` until `__consumer_offsets` exists, and while no broker is live.
     pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
         self.broker().group_coordinator(group)
     }

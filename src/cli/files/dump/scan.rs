@@ -60,13 +60,13 @@ impl SegmentScanner {
     }
 
     pub fn end(&self) -> u64 {
-        self.window.end()
+        self.window.end
     }
 
     /// Returns `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<ScanItem<'_>>> {
         let from = self.position;
-        let left = self.window.end() - from;
+        let left = self.window.end - from;
         let prefix = self.window.at(from, PREFIX_LEN)?;
         if prefix.is_empty() {
             return Ok(None);
@@ -75,8 +75,8 @@ impl SegmentScanner {
             Framing::Whole(size) => return self.batch(size).map(Some),
             Framing::Partial(size) if size as u64 <= left => return self.batch(size).map(Some),
             Framing::Partial(_) => {
-                if self.window.file_len()? > self.window.end() {
-                    self.position = self.window.end();
+                if self.window.file.len()? > self.window.end {
+                    self.position = self.window.end;
                     return Ok(Some(ScanItem::Growing { from }));
                 }
                 format!("truncated batch: only {left} bytes remain")
@@ -119,7 +119,7 @@ impl SegmentScanner {
 
     /// Whether the current position is the end of the file or looks like the start of a batch.
     fn is_at_batch_or_end(&mut self) -> io::Result<bool> {
-        let left = self.window.end() - self.position;
+        let left = self.window.end - self.position;
         let prefix = self.window.at(self.position, PREFIX_LEN)?;
         Ok(match frame(prefix) {
             _ if left == 0 => true,
@@ -131,7 +131,7 @@ impl SegmentScanner {
 
     /// The position of the first valid batch at or after `from`, or the end if there is none.
     fn resync(&mut self, from: u64) -> io::Result<u64> {
-        let end = self.window.end();
+        let end = self.window.end;
         let budget =
             end.saturating_mul(RESYNC_READ_FACTOR).saturating_add(RESYNC_BATCH_BYTES_MAX as u64);
         let mut at = from;
@@ -159,7 +159,7 @@ impl SegmentScanner {
     }
 
     fn is_batch(&mut self, at: u64) -> io::Result<bool> {
-        let left = self.window.end() - at;
+        let left = self.window.end - at;
         let (Framing::Whole(size) | Framing::Partial(size)) =
             frame(self.window.at(at, PREFIX_LEN)?)
         else {
@@ -220,14 +220,6 @@ impl Window {
         })
     }
 
-    pub fn end(&self) -> u64 {
-        self.end
-    }
-
-    pub fn file_len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
     /// Returns the bytes from position `at`: at least `wanted` unless the file ends first, and
     /// usually more.
     pub fn at(&mut self, at: u64, wanted: usize) -> io::Result<&[u8]> {
@@ -265,11 +257,11 @@ impl<const LEN: usize> Entries<LEN> {
     }
 
     pub fn file_bytes(&self) -> u64 {
-        self.window.end()
+        self.window.end
     }
 
     /// The number of bytes after the last complete entry.
     pub fn torn_bytes(&self) -> u64 {
-        self.window.end() % LEN as u64
+        self.window.end % LEN as u64
     }
 }

@@ -63,7 +63,7 @@ impl Decisions {
             };
             (Key::of(transaction), decision)
         };
-        let recorded = broker.read_transaction_outcomes(&queries);
+        let recorded = broker.partitions.read_outcomes(&queries);
         let mut decisions = Self(undecided.iter().zip(recorded).map(decide).collect());
         let instead =
             if arguments.leave_undecided { Decision::LeftUndecided } else { Decision::NoOffset };

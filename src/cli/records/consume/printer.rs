@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
+use highwater_broker::redrive::has_header;
 use highwater_cli_base::CommandError;
 use highwater_cli_base::output::progress::Progress;
 use highwater_types::PartitionIndex;
@@ -150,11 +151,4 @@ impl RecordFilter {
             && self.grep.as_ref().is_none_or(|grep| value.is_some_and(|value| grep.is_match(value)))
             && self.headers.iter().all(|wanted| has_header(record, wanted))
     }
-}
-
-fn has_header(record: &Record, wanted: &str) -> bool {
-    record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
-        Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
-        None => name == wanted,
-    })
 }

@@ -64,7 +64,8 @@ impl api::Consumer for Services {
         &self,
         request: Request<Streaming<Encoded<ConsumeRequest>>>,
     ) -> StreamReply<ConsumeResponse> {
-        open(&self.consumers, request)
+        let consumers = Arc::clone(&self.consumers);
+        Call::stream(request, |call, inbox, outbox| run(consumers, call, inbox, outbox))
     }
 }
 
@@ -91,14 +92,6 @@ struct Membership {
     consumer: Consumer,
     credits: Credits,
     outbox: Outbox<ConsumeResponse>,
-}
-
-fn open(
-    consumers: &Arc<Consumers>,
-    request: Request<Streaming<Encoded<ConsumeRequest>>>,
-) -> StreamReply<ConsumeResponse> {
-    let consumers = Arc::clone(consumers);
-    Call::stream(request, |call, inbox, outbox| run(consumers, call, inbox, outbox))
 }
 
 async fn run(

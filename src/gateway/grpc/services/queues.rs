@@ -61,7 +61,7 @@ impl Queues for Services {
         &self,
         request: Request<Streaming<Encoded<ReceiveStreamRequest>>>,
     ) -> StreamReply<ReceiveStreamResponse> {
-        open(request)
+        Call::stream(request, run)
     }
 
     async fn list_queues(
@@ -145,12 +145,6 @@ struct Worker {
     receive: Receive,
     credits: Credits,
     outbox: Outbox<ReceiveStreamResponse>,
-}
-
-fn open(
-    request: Request<Streaming<Encoded<ReceiveStreamRequest>>>,
-) -> StreamReply<ReceiveStreamResponse> {
-    Call::stream(request, run)
 }
 
 async fn run(

@@ -88,7 +88,7 @@ impl<T> WithRecords<T> {
     ) -> Result<(T, Vec<NewRecord>, [BytePermit; 2]), ApiError> {
         let Self { fields, records, memory } = self;
         let structs = records.count() * size_of::<NewRecord>()
-            + records.header_count() * size_of::<OwnedHeader>();
+            + records.header_count * size_of::<OwnedHeader>();
         // A service may move the records into a list of its own.
         let needed = records.bytes() + 2 * structs;
         let copies = reserve(session, Pool::DecodedRequests, needed).await?;
@@ -229,10 +229,6 @@ impl EncodedRecords {
     /// The size of the request.
     pub(super) fn bytes(&self) -> usize {
         self.request.len()
-    }
-
-    fn header_count(&self) -> usize {
-        self.header_count
     }
 
     pub fn copy(&self) -> Vec<NewRecord> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_broker_partitions::partition::Partition;
 use highwater_broker_partitions::registry::{Lookup, OpenPartitionError};
 use highwater_coordinator::transactions::{
-    TransactionCommand, TransactionOverview, TransactionReply,
+    TransactionCommand, TransactionOverview, TransactionReply, TransactionShard,
 };
 use highwater_env::BoxFuture;
 use highwater_log::ActiveProducer;
@@ -99,7 +99,7 @@ impl Coordinators {
 
     /// Collects the open transactions from every shard that has a log.
     pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
-        let results = self.transaction_call_each(|| TransactionCommand::Overview);
+        let results = self.call_each_shard_of::<TransactionShard>(|| TransactionCommand::Overview);
         Box::pin(async move {
             let mut open = OpenTransactions::default();
             for result in results.await {

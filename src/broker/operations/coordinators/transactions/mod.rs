@@ -84,15 +84,6 @@ impl Coordinators {
         }
     }
 
-    /// Sends a command to every transaction shard that has a log. Returns the responses in shard
-    /// order.
-    pub fn transaction_call_each(
-        &self,
-        command: impl Fn() -> TransactionCommand,
-    ) -> BoxFuture<Vec<Result<TransactionReply, CoordinatorError>>> {
-        self.call_each_shard_of::<TransactionShard>(command)
-    }
-
     /// Returns the partition of `__transaction_state` that stores a transactional id, or `None` if
     /// the topic does not exist yet.
     pub fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {

@@ -168,10 +168,6 @@ impl Acquisitions {
         self.ranges.totals().acquired
     }
 
-    pub(super) fn waiting_records(&self) -> i64 {
-        self.ranges.totals().waiting
-    }
-
     pub(super) fn record_states(&self) -> RecordStates {
         let &ranges::Totals { acquired, waiting, archiving, archived, .. } = self.ranges.totals();
         RecordStates { acquired, waiting, archiving, archived }

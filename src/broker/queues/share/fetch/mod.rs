@@ -262,7 +262,7 @@ impl Fetcher {
         let mut has_more = false;
         for target in targets.iter_mut() {
             match target.acquire(reading, &mut allowance) {
-                Outcome::NeedsFiles if !allowance.has_delivered() => return Progress::NeedsFiles,
+                Outcome::NeedsFiles if !allowance.has_delivered => return Progress::NeedsFiles,
                 Outcome::Loading => is_loading = true,
                 Outcome::Downloading => is_downloading = true,
                 Outcome::Unfinished => has_more = true,
@@ -271,7 +271,7 @@ impl Fetcher {
         }
         // An error alone ends no fetch that has other partitions, or the client would spin.
         let all_failed = !set.has_parked() && targets.iter().all(|target| target.error.is_some());
-        if allowance.has_delivered() || all_failed {
+        if allowance.has_delivered || all_failed {
             Progress::Done
         } else if has_more {
             Progress::Again

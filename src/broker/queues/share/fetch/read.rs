@@ -50,7 +50,7 @@ pub(super) struct Allowance {
     records: i64,
     bytes: usize,
     file_reads: usize,
-    has_delivered: bool,
+    pub(super) has_delivered: bool,
 }
 
 impl Allowance {
@@ -58,10 +58,6 @@ impl Allowance {
         let file_reads = FILE_READS_MAX.min(*FILES_PER_RESPONSE_MAX);
         let ShareFetchLimits { records_max: records, bytes_max: bytes, .. } = limits;
         Self { records, bytes, file_reads, has_delivered: false }
-    }
-
-    pub(super) fn has_delivered(&self) -> bool {
-        self.has_delivered
     }
 }
 

@@ -113,7 +113,7 @@ impl World {
         let acquired = self.model.count(|status| matches!(status.state, State::Acquired { .. }));
         let waiting = self.model.count(|status| matches!(status.state, State::Waiting { .. }));
         assert_eq!(self.machine.acquired_records(), acquired);
-        assert_eq!(self.machine.waiting_records(), waiting);
+        assert_eq!(self.machine.record_states().waiting, waiting);
         if self.machine.has_update() {
             let update = self.machine.take_update(Timestamp::new(0));
             let finished = (0..end).filter(|offset| self.model.records[*offset].is_finished());
