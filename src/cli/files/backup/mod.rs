@@ -133,7 +133,7 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
-    /// The directories or the archive path cannot be used.
+    /// The directories or the archive path cannot be used, or the archive lacks data.
     #[error("{0}")]
     Refused(String),
     /// No attempt produced a consistent snapshot before the timeout.
