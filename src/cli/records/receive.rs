@@ -87,7 +87,9 @@ async fn receive(arguments: &ReceiveArguments, out: &mut dyn Write) -> Result<()
     let closed = receiver.member.close().await;
     receiver.report_unconfirmed();
     if received.is_ok() && receiver.remaining == wanted && wanted > 0 && !arguments.follow {
-        note("no records; if the group is new, it has started at the end, and `queue reset` moves it");
+        note(
+            "no records; if the group is new, it has started at the end, and `queue reset` moves it",
+        );
     }
     received.and(closed.map_err(CommandError::from))
 }

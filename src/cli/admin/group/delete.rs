@@ -8,7 +8,10 @@ use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_base::{CommandError, failed};
 use highwater_config::share::is_share_config;
 use highwater_kafka::ErrorCode;
-use highwater_kafka_client::{Cluster, ConfigChange, ConfigResource, ConfigSource, GroupMember, PartitionKey, PartitionOutcome};
+use highwater_kafka_client::{
+    Cluster, ConfigChange, ConfigResource, ConfigSource, GroupMember, PartitionKey,
+    PartitionOutcome,
+};
 
 use super::TopicScope;
 use crate::each::for_each_name;

@@ -7,10 +7,10 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use highwater_broker::check_dead_letter_topic;
+use highwater_cli_base::CommandError;
 use highwater_cli_base::connect::{self, ConnectionArguments};
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::printable;
-use highwater_cli_base::CommandError;
 use highwater_cli_records::receive;
 use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_kafka::ErrorCode;

@@ -28,8 +28,8 @@ impl DeadLetters for Services {
         request: Request<Encoded<ListDeadLettersRequest>>,
     ) -> Reply<ListDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
-        let of =
-            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic).await?;
+        let of = dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)
+            .await?;
         let options = ListOptions {
             filter: filter(request.filter)?,
             state: state(request.state)?,
@@ -53,7 +53,8 @@ impl DeadLetters for Services {
     ) -> Reply<RedriveDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
         let Call { session, context, .. } = &call;
-        let of = dead_letters::find_topic(session, &request.group, request.dead_letter_topic).await?;
+        let of =
+            dead_letters::find_topic(session, &request.group, request.dead_letter_topic).await?;
         let options = RedriveOptions {
             filter: filter(request.filter)?,
             to: request.target_topic,
@@ -78,8 +79,8 @@ impl DeadLetters for Services {
         request: Request<Encoded<PurgeDeadLettersRequest>>,
     ) -> Reply<PurgeDeadLettersResponse> {
         let (call, request) = Call::unary(request).await?;
-        let of =
-            dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic).await?;
+        let of = dead_letters::find_topic(&call.session, &request.group, request.dead_letter_topic)
+            .await?;
         let options = PurgeOptions {
             only_redriven: request.only_redriven,
             mode: mode(request.dry_run),
