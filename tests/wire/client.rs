@@ -39,7 +39,6 @@ fn from(offset: Offset) -> FetchFrom<'static> {
         topic: "records",
         partition: PARTITION,
         offset,
-        wait: Duration::ZERO,
         bytes_max: 1024 * 1024,
         isolation: Isolation::ReadUncommitted,
     }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
-use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use highwater_cli_base::connect::{self, ConnectionArguments};
@@ -238,14 +237,7 @@ pub(crate) async fn scheduled_records(
     let mut history = ScheduleHistory::new(partition, start, selection).within(window);
     while history.next_offset() < end {
         let offset = history.next_offset();
-        let from = FetchFrom {
-            topic,
-            partition,
-            offset,
-            wait: Duration::ZERO,
-            bytes_max: FETCH_BYTES,
-            isolation,
-        };
+        let from = FetchFrom { topic, partition, offset, bytes_max: FETCH_BYTES, isolation };
         let fetched = cluster.fetch(from).await?.fetched;
         // The broker delays the next request of a client that it has throttled.
         let is_throttled = fetched.high_watermark.get() < 0;

@@ -60,8 +60,6 @@ pub struct FetchFrom<'a> {
     pub topic: &'a str,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// How long the broker may wait for records (`max_wait_ms`).
-    pub wait: Duration,
     /// The size limit of the response. A larger first batch is still returned in full.
     pub bytes_max: i32,
     pub isolation: Isolation,
@@ -188,7 +186,7 @@ impl Client {
         Ok(batches.iter().map(outcome).collect())
     }
 
-    /// Fetches records, waiting for some if there are none yet.
+    /// Fetches the records that there are, without waiting for any.
     pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<Fetched, ClientError> {
         Ok(self.fetch_partition(from).await?.fetched)
     }
@@ -197,7 +195,8 @@ impl Client {
         &mut self,
         from: FetchFrom<'_>,
     ) -> Result<FetchedPartition, ClientError> {
-        let FetchFrom { topic, partition, offset, wait, bytes_max, isolation } = from;
+        let FetchFrom { topic, partition, offset, bytes_max, isolation } = from;
+        let wait = Duration::ZERO;
         let limits = FetchLimits { wait, bytes_max, partition_bytes_max: bytes_max, isolation };
         let key = (topic.to_owned(), partition);
         let mut positions = [FetchPosition { key, offset, last_epoch: LeaderEpoch::NONE }];

@@ -167,7 +167,6 @@ pub(super) async fn time_lag(
             topic: &partition.0,
             partition: partition.1,
             offset: next,
-            wait: Duration::ZERO,
             bytes_max: FETCH_BYTES,
             isolation: Isolation::ReadUncommitted,
         };

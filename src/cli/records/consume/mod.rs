@@ -8,7 +8,6 @@ mod printer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use highwater_cli_base::connect::{self, ConnectionArguments};
@@ -269,14 +268,7 @@ async fn catch_up(
     let mut offset = range.start;
     let isolation = arguments.isolation.level();
     while offset < range.end && printer.wants_more() {
-        let from = FetchFrom {
-            topic,
-            partition,
-            offset,
-            wait: Duration::ZERO,
-            bytes_max: FETCH_BYTES,
-            isolation,
-        };
+        let from = FetchFrom { topic, partition, offset, bytes_max: FETCH_BYTES, isolation };
         let response = cluster.fetch(from).await?;
         // A throttled response has no high watermark.
         let is_complete = response.fetched.high_watermark >= range.end;

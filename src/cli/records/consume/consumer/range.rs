@@ -2,7 +2,6 @@
 //! the fetched records.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use highwater_cli_base::output::format_count;
 use highwater_cli_base::{CommandError, failed, usage};
@@ -132,14 +131,7 @@ impl<'a> RangeReader<'a> {
             let offset = self.remaining.start;
             let isolation = self.isolation;
             let Self { topic, partition, .. } = *self;
-            let from = FetchFrom {
-                topic,
-                partition,
-                offset,
-                wait: Duration::ZERO,
-                bytes_max: FETCH_BYTES,
-                isolation,
-            };
+            let from = FetchFrom { topic, partition, offset, bytes_max: FETCH_BYTES, isolation };
             let response = cluster.fetch(from).await?;
             // The broker delays the next request of a client that it has throttled.
             let is_throttled = response.fetched.high_watermark == Offset::NONE;
