@@ -18,6 +18,7 @@ pub(crate) type HandlerResult = Result<Outcome, Disconnect>;
 /// A request whose header has been parsed and whose body has passed the guard.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
+    pub(crate) api_key: i16,
     /// A supported version of the API.
     pub(crate) version: i16,
     /// From the header; empty if null. Shared between the requests of a connection.

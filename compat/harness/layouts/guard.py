@@ -46,7 +46,7 @@ def table() -> list[str]:
         name = constant_name(api.name)
         refuse_tagged_arrays(api.request.root)
         fields = struct(api.request.root, api.oldest_accepted)
-        lines += ["", f"/// The body of a request to {api.name}."]
+        lines.append("")
         lines += block(f"pub static {name}: &[Field] = &[", fields, "];")
     return lines
 

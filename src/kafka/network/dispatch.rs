@@ -256,6 +256,7 @@ impl Dispatch {
         let (client_id, body_at) = RequestHead::parse_rest(&frame, flexible)?;
         let client_id = self.client_id(client_id);
         Ok(RequestContext {
+            api_key: api.key,
             version,
             client_id,
             body: frame.split_off(body_at),

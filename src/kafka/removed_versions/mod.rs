@@ -26,35 +26,16 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The route for a removed version of the API of `current`, if it can be served.
 pub(super) fn route(current: Route, version: i16) -> Option<Route> {
     let is_removed = (0..*current.api.versions.start()).contains(&version);
-    let handler = handler(current.api.key)?;
+    let handler: Handler = match current.api.key {
+        2 => list_offsets::handle,
+        8 | 9 | 19 | 20 | 23 | 27 | 29..=32 | 34 | 35 | 38..=41 => translate,
+        _ => return None,
+    };
     is_removed.then_some(Route { handler, ..current })
 }
 
-fn handler(key: i16) -> Option<Handler> {
-    Some(match key {
-        2 => list_offsets::handle,
-        8 => |request| translate(8, request),
-        9 => |request| translate(9, request),
-        19 => |request| translate(19, request),
-        20 => |request| translate(20, request),
-        23 => |request| translate(23, request),
-        27 => |request| translate(27, request),
-        29 => |request| translate(29, request),
-        30 => |request| translate(30, request),
-        31 => |request| translate(31, request),
-        32 => |request| translate(32, request),
-        34 => |request| translate(34, request),
-        35 => |request| translate(35, request),
-        38 => |request| translate(38, request),
-        39 => |request| translate(39, request),
-        40 => |request| translate(40, request),
-        41 => |request| translate(41, request),
-        _ => return None,
-    })
-}
-
-fn translate(key: i16, mut request: RequestContext) -> HandlerResult {
-    let api = Api::find(key).expect("only supported APIs are translated");
+fn translate(mut request: RequestContext) -> HandlerResult {
+    let api = Api::find(request.api_key).expect("only supported APIs are translated");
     let removed = request.version;
     let current = *api.versions.start();
     let upgrade = Rewrite { api, layout: api.request_layout(), from: removed, to: current };
@@ -63,7 +44,7 @@ fn translate(key: i16, mut request: RequestContext) -> HandlerResult {
     }
     request.version = current;
     let outcome = (api.handler)(request)?;
-    let layout = guard::response_layout(key).expect("every supported API has a layout");
+    let layout = guard::response_layout(api.key).expect("every supported API has a layout");
     let downgrade = Rewrite { api, layout, from: current, to: removed };
     Ok(if downgrade.is_needed() { downgrade.attach(outcome) } else { outcome })
 }

@@ -9,7 +9,6 @@ pub(super) mod responses;
 use super::schema::Kind::{Blob, Fixed, List, Optional, Structs, Tags, Text};
 use super::schema::{Field, always, between, since, until};
 
-/// The body of a request to Produce.
 pub static PRODUCE: &[Field] = &[
     always("transactional_id", Text),
     always("acks", Fixed(2)),
@@ -24,7 +23,6 @@ pub static PRODUCE: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to Fetch.
 pub static FETCH: &[Field] = &[
     until(14, "replica_id", Fixed(4)),
     always("max_wait_ms", Fixed(4)),
@@ -53,7 +51,6 @@ pub static FETCH: &[Field] = &[
     since(11, "rack_id", Text),
 ];
 
-/// The body of a request to ListOffsets.
 pub static LIST_OFFSETS: &[Field] = &[
     always("replica_id", Fixed(4)),
     since(2, "isolation_level", Fixed(1)),
@@ -69,7 +66,6 @@ pub static LIST_OFFSETS: &[Field] = &[
     since(10, "timeout_ms", Fixed(4)),
 ];
 
-/// The body of a request to Metadata.
 pub static METADATA: &[Field] = &[
     always("topics", Structs(&[
         since(10, "topic_id", Fixed(16)),
@@ -80,7 +76,6 @@ pub static METADATA: &[Field] = &[
     since(8, "include_topic_authorized_operations", Fixed(1)),
 ];
 
-/// The body of a request to OffsetCommit.
 pub static OFFSET_COMMIT: &[Field] = &[
     always("group_id", Text),
     since(1, "generation_id_or_member_epoch", Fixed(4)),
@@ -100,7 +95,6 @@ pub static OFFSET_COMMIT: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to OffsetFetch.
 pub static OFFSET_FETCH: &[Field] = &[
     until(7, "group_id", Text),
     until(7, "topics", Structs(&[
@@ -120,14 +114,12 @@ pub static OFFSET_FETCH: &[Field] = &[
     since(7, "require_stable", Fixed(1)),
 ];
 
-/// The body of a request to FindCoordinator.
 pub static FIND_COORDINATOR: &[Field] = &[
     until(3, "key", Text),
     since(1, "key_type", Fixed(1)),
     since(4, "coordinator_keys", List(&Text)),
 ];
 
-/// The body of a request to JoinGroup.
 pub static JOIN_GROUP: &[Field] = &[
     always("group_id", Text),
     always("session_timeout_ms", Fixed(4)),
@@ -142,7 +134,6 @@ pub static JOIN_GROUP: &[Field] = &[
     since(8, "reason", Text),
 ];
 
-/// The body of a request to Heartbeat.
 pub static HEARTBEAT: &[Field] = &[
     always("group_id", Text),
     always("generation_id", Fixed(4)),
@@ -150,7 +141,6 @@ pub static HEARTBEAT: &[Field] = &[
     since(3, "group_instance_id", Text),
 ];
 
-/// The body of a request to LeaveGroup.
 pub static LEAVE_GROUP: &[Field] = &[
     always("group_id", Text),
     until(2, "member_id", Text),
@@ -161,7 +151,6 @@ pub static LEAVE_GROUP: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to SyncGroup.
 pub static SYNC_GROUP: &[Field] = &[
     always("group_id", Text),
     always("generation_id", Fixed(4)),
@@ -175,24 +164,20 @@ pub static SYNC_GROUP: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeGroups.
 pub static DESCRIBE_GROUPS: &[Field] = &[
     always("group_id", List(&Text)),
     since(3, "include_authorized_operations", Fixed(1)),
 ];
 
-/// The body of a request to ListGroups.
 pub static LIST_GROUPS: &[Field] = &[
     since(4, "states_filter", List(&Text)),
     since(5, "types_filter", List(&Text)),
 ];
 
-/// The body of a request to SaslHandshake.
 pub static SASL_HANDSHAKE: &[Field] = &[
     always("mechanism", Text),
 ];
 
-/// The body of a request to ApiVersions.
 pub static API_VERSIONS: &[Field] = &[
     since(3, "client_software_name", Text),
     since(3, "client_software_version", Text),
@@ -200,7 +185,6 @@ pub static API_VERSIONS: &[Field] = &[
     since(5, "node_id", Fixed(4)),
 ];
 
-/// The body of a request to CreateTopics.
 pub static CREATE_TOPICS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -219,7 +203,6 @@ pub static CREATE_TOPICS: &[Field] = &[
     since(1, "validate_only", Fixed(1)),
 ];
 
-/// The body of a request to DeleteTopics.
 pub static DELETE_TOPICS: &[Field] = &[
     since(6, "topics", Structs(&[
         always("topic", Text),
@@ -229,7 +212,6 @@ pub static DELETE_TOPICS: &[Field] = &[
     always("timeout_ms", Fixed(4)),
 ];
 
-/// The body of a request to DeleteRecords.
 pub static DELETE_RECORDS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -241,7 +223,6 @@ pub static DELETE_RECORDS: &[Field] = &[
     always("timeout_ms", Fixed(4)),
 ];
 
-/// The body of a request to InitProducerId.
 pub static INIT_PRODUCER_ID: &[Field] = &[
     always("transactional_id", Text),
     always("transaction_timeout_ms", Fixed(4)),
@@ -251,7 +232,6 @@ pub static INIT_PRODUCER_ID: &[Field] = &[
     since(6, "keep_prepared_txn", Fixed(1)),
 ];
 
-/// The body of a request to OffsetForLeaderEpoch.
 pub static OFFSET_FOR_LEADER_EPOCH: &[Field] = &[
     since(3, "replica_id", Fixed(4)),
     always("topics", Structs(&[
@@ -264,7 +244,6 @@ pub static OFFSET_FOR_LEADER_EPOCH: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to AddPartitionsToTxn.
 pub static ADD_PARTITIONS_TO_TXN: &[Field] = &[
     since(4, "transactions", Structs(&[
         always("transactional_id", Text),
@@ -285,7 +264,6 @@ pub static ADD_PARTITIONS_TO_TXN: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to AddOffsetsToTxn.
 pub static ADD_OFFSETS_TO_TXN: &[Field] = &[
     always("transactional_id", Text),
     always("producer_id", Fixed(8)),
@@ -293,7 +271,6 @@ pub static ADD_OFFSETS_TO_TXN: &[Field] = &[
     always("group_id", Text),
 ];
 
-/// The body of a request to EndTxn.
 pub static END_TXN: &[Field] = &[
     always("transactional_id", Text),
     always("producer_id", Fixed(8)),
@@ -301,7 +278,6 @@ pub static END_TXN: &[Field] = &[
     always("committed", Fixed(1)),
 ];
 
-/// The body of a request to WriteTxnMarkers.
 pub static WRITE_TXN_MARKERS: &[Field] = &[
     always("markers", Structs(&[
         always("producer_id", Fixed(8)),
@@ -316,7 +292,6 @@ pub static WRITE_TXN_MARKERS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to TxnOffsetCommit.
 pub static TXN_OFFSET_COMMIT: &[Field] = &[
     always("transactional_id", Text),
     always("group_id", Text),
@@ -337,7 +312,6 @@ pub static TXN_OFFSET_COMMIT: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeAcls.
 pub static DESCRIBE_ACLS: &[Field] = &[
     always("resource_type_filter", Fixed(1)),
     always("resource_name_filter", Text),
@@ -348,7 +322,6 @@ pub static DESCRIBE_ACLS: &[Field] = &[
     always("permission_type", Fixed(1)),
 ];
 
-/// The body of a request to CreateAcls.
 pub static CREATE_ACLS: &[Field] = &[
     always("creations", Structs(&[
         always("resource_type", Fixed(1)),
@@ -361,7 +334,6 @@ pub static CREATE_ACLS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DeleteAcls.
 pub static DELETE_ACLS: &[Field] = &[
     always("filters", Structs(&[
         always("resource_type_filter", Fixed(1)),
@@ -374,7 +346,6 @@ pub static DELETE_ACLS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeConfigs.
 pub static DESCRIBE_CONFIGS: &[Field] = &[
     always("resources", Structs(&[
         always("resource_type", Fixed(1)),
@@ -385,7 +356,6 @@ pub static DESCRIBE_CONFIGS: &[Field] = &[
     since(3, "include_documentation", Fixed(1)),
 ];
 
-/// The body of a request to AlterConfigs.
 pub static ALTER_CONFIGS: &[Field] = &[
     always("resources", Structs(&[
         always("resource_type", Fixed(1)),
@@ -398,7 +368,6 @@ pub static ALTER_CONFIGS: &[Field] = &[
     always("validate_only", Fixed(1)),
 ];
 
-/// The body of a request to AlterReplicaLogDirs.
 pub static ALTER_REPLICA_LOG_DIRS: &[Field] = &[
     always("dirs", Structs(&[
         always("path", Text),
@@ -409,7 +378,6 @@ pub static ALTER_REPLICA_LOG_DIRS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeLogDirs.
 pub static DESCRIBE_LOG_DIRS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -417,12 +385,10 @@ pub static DESCRIBE_LOG_DIRS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to SaslAuthenticate.
 pub static SASL_AUTHENTICATE: &[Field] = &[
     always("auth_bytes", Blob),
 ];
 
-/// The body of a request to CreatePartitions.
 pub static CREATE_PARTITIONS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -435,7 +401,6 @@ pub static CREATE_PARTITIONS: &[Field] = &[
     always("validate_only", Fixed(1)),
 ];
 
-/// The body of a request to CreateDelegationToken.
 pub static CREATE_DELEGATION_TOKEN: &[Field] = &[
     since(3, "owner_principal_type", Text),
     since(3, "owner_principal_name", Text),
@@ -446,19 +411,16 @@ pub static CREATE_DELEGATION_TOKEN: &[Field] = &[
     always("max_lifetime_ms", Fixed(8)),
 ];
 
-/// The body of a request to RenewDelegationToken.
 pub static RENEW_DELEGATION_TOKEN: &[Field] = &[
     always("hmac", Blob),
     always("renew_period_ms", Fixed(8)),
 ];
 
-/// The body of a request to ExpireDelegationToken.
 pub static EXPIRE_DELEGATION_TOKEN: &[Field] = &[
     always("hmac", Blob),
     always("expiry_time_period_ms", Fixed(8)),
 ];
 
-/// The body of a request to DescribeDelegationToken.
 pub static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
     always("owners", Structs(&[
         always("principal_type", Text),
@@ -466,12 +428,10 @@ pub static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DeleteGroups.
 pub static DELETE_GROUPS: &[Field] = &[
     always("group_id", List(&Text)),
 ];
 
-/// The body of a request to ElectLeaders.
 pub static ELECT_LEADERS: &[Field] = &[
     since(1, "election_type", Fixed(1)),
     always("topic_partitions", Structs(&[
@@ -481,7 +441,6 @@ pub static ELECT_LEADERS: &[Field] = &[
     always("timeout_ms", Fixed(4)),
 ];
 
-/// The body of a request to IncrementalAlterConfigs.
 pub static INCREMENTAL_ALTER_CONFIGS: &[Field] = &[
     always("resources", Structs(&[
         always("resource_type", Fixed(1)),
@@ -495,7 +454,6 @@ pub static INCREMENTAL_ALTER_CONFIGS: &[Field] = &[
     always("validate_only", Fixed(1)),
 ];
 
-/// The body of a request to AlterPartitionReassignments.
 pub static ALTER_PARTITION_REASSIGNMENTS: &[Field] = &[
     always("timeout_ms", Fixed(4)),
     since(1, "allow_replication_factor_change", Fixed(1)),
@@ -508,7 +466,6 @@ pub static ALTER_PARTITION_REASSIGNMENTS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to ListPartitionReassignments.
 pub static LIST_PARTITION_REASSIGNMENTS: &[Field] = &[
     always("timeout_ms", Fixed(4)),
     always("topics", Structs(&[
@@ -517,7 +474,6 @@ pub static LIST_PARTITION_REASSIGNMENTS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to OffsetDelete.
 pub static OFFSET_DELETE: &[Field] = &[
     always("group_id", Text),
     always("topics", Structs(&[
@@ -528,7 +484,6 @@ pub static OFFSET_DELETE: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeClientQuotas.
 pub static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
     always("components", Structs(&[
         always("entity_type", Text),
@@ -538,7 +493,6 @@ pub static DESCRIBE_CLIENT_QUOTAS: &[Field] = &[
     always("strict", Fixed(1)),
 ];
 
-/// The body of a request to AlterClientQuotas.
 pub static ALTER_CLIENT_QUOTAS: &[Field] = &[
     always("entries", Structs(&[
         always("entity", Structs(&[
@@ -554,14 +508,12 @@ pub static ALTER_CLIENT_QUOTAS: &[Field] = &[
     always("validate_only", Fixed(1)),
 ];
 
-/// The body of a request to DescribeUserScramCredentials.
 pub static DESCRIBE_USER_SCRAM_CREDENTIALS: &[Field] = &[
     always("users", Structs(&[
         always("name", Text),
     ])),
 ];
 
-/// The body of a request to AlterUserScramCredentials.
 pub static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
     always("deletions", Structs(&[
         always("name", Text),
@@ -576,7 +528,6 @@ pub static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DescribeQuorum.
 pub static DESCRIBE_QUORUM: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -586,7 +537,6 @@ pub static DESCRIBE_QUORUM: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to UpdateFeatures.
 pub static UPDATE_FEATURES: &[Field] = &[
     always("timeout_ms", Fixed(4)),
     always("feature_updates", Structs(&[
@@ -598,14 +548,12 @@ pub static UPDATE_FEATURES: &[Field] = &[
     since(1, "validate_only", Fixed(1)),
 ];
 
-/// The body of a request to DescribeCluster.
 pub static DESCRIBE_CLUSTER: &[Field] = &[
     always("include_cluster_authorized_operations", Fixed(1)),
     since(1, "endpoint_type", Fixed(1)),
     since(2, "include_fenced_brokers", Fixed(1)),
 ];
 
-/// The body of a request to DescribeProducers.
 pub static DESCRIBE_PRODUCERS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -613,17 +561,14 @@ pub static DESCRIBE_PRODUCERS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to UnregisterBroker.
 pub static UNREGISTER_BROKER: &[Field] = &[
     always("broker_id", Fixed(4)),
 ];
 
-/// The body of a request to DescribeTransactions.
 pub static DESCRIBE_TRANSACTIONS: &[Field] = &[
     always("transactional_id", List(&Text)),
 ];
 
-/// The body of a request to ListTransactions.
 pub static LIST_TRANSACTIONS: &[Field] = &[
     always("state_filters", List(&Text)),
     always("producer_id_filters", List(&Fixed(8))),
@@ -631,7 +576,6 @@ pub static LIST_TRANSACTIONS: &[Field] = &[
     since(2, "transactional_id_pattern", Text),
 ];
 
-/// The body of a request to ConsumerGroupHeartbeat.
 pub static CONSUMER_GROUP_HEARTBEAT: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -648,18 +592,15 @@ pub static CONSUMER_GROUP_HEARTBEAT: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to ConsumerGroupDescribe.
 pub static CONSUMER_GROUP_DESCRIBE: &[Field] = &[
     always("group_id", List(&Text)),
     always("include_authorized_operations", Fixed(1)),
 ];
 
-/// The body of a request to GetTelemetrySubscriptions.
 pub static GET_TELEMETRY_SUBSCRIPTIONS: &[Field] = &[
     always("client_instance_id", Fixed(16)),
 ];
 
-/// The body of a request to PushTelemetry.
 pub static PUSH_TELEMETRY: &[Field] = &[
     always("client_instance_id", Fixed(16)),
     always("subscription_id", Fixed(4)),
@@ -668,12 +609,10 @@ pub static PUSH_TELEMETRY: &[Field] = &[
     always("metrics", Blob),
 ];
 
-/// The body of a request to ListConfigResources.
 pub static LIST_CONFIG_RESOURCES: &[Field] = &[
     since(1, "resource_types", List(&Fixed(1))),
 ];
 
-/// The body of a request to DescribeTopicPartitions.
 pub static DESCRIBE_TOPIC_PARTITIONS: &[Field] = &[
     always("topics", Structs(&[
         always("topic", Text),
@@ -685,7 +624,6 @@ pub static DESCRIBE_TOPIC_PARTITIONS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to ShareGroupHeartbeat.
 pub static SHARE_GROUP_HEARTBEAT: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -694,13 +632,11 @@ pub static SHARE_GROUP_HEARTBEAT: &[Field] = &[
     always("topic", List(&Text)),
 ];
 
-/// The body of a request to ShareGroupDescribe.
 pub static SHARE_GROUP_DESCRIBE: &[Field] = &[
     always("group_id", List(&Text)),
     always("include_authorized_operations", Fixed(1)),
 ];
 
-/// The body of a request to ShareFetch.
 pub static SHARE_FETCH: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -729,7 +665,6 @@ pub static SHARE_FETCH: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to ShareAcknowledge.
 pub static SHARE_ACKNOWLEDGE: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -748,7 +683,6 @@ pub static SHARE_ACKNOWLEDGE: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to AddRaftVoter.
 pub static ADD_RAFT_VOTER: &[Field] = &[
     always("cluster_id", Text),
     always("timeout_ms", Fixed(4)),
@@ -762,14 +696,12 @@ pub static ADD_RAFT_VOTER: &[Field] = &[
     since(1, "ack_when_committed", Fixed(1)),
 ];
 
-/// The body of a request to RemoveRaftVoter.
 pub static REMOVE_RAFT_VOTER: &[Field] = &[
     always("cluster_id", Text),
     always("voter_id", Fixed(4)),
     always("voter_directory_id", Fixed(16)),
 ];
 
-/// The body of a request to StreamsGroupHeartbeat.
 pub static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -844,14 +776,12 @@ pub static STREAMS_GROUP_HEARTBEAT: &[Field] = &[
     always("shutdown_application", Fixed(1)),
 ];
 
-/// The body of a request to StreamsGroupDescribe.
 pub static STREAMS_GROUP_DESCRIBE: &[Field] = &[
     always("group_id", List(&Text)),
     always("include_authorized_operations", Fixed(1)),
     since(1, "include_topology_description", Fixed(1)),
 ];
 
-/// The body of a request to DescribeShareGroupOffsets.
 pub static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
     always("groups", Structs(&[
         always("group_id", Text),
@@ -862,7 +792,6 @@ pub static DESCRIBE_SHARE_GROUP_OFFSETS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to AlterShareGroupOffsets.
 pub static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
     always("group_id", Text),
     always("topics", Structs(&[
@@ -874,7 +803,6 @@ pub static ALTER_SHARE_GROUP_OFFSETS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to DeleteShareGroupOffsets.
 pub static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
     always("group_id", Text),
     always("topics", Structs(&[
@@ -882,7 +810,6 @@ pub static DELETE_SHARE_GROUP_OFFSETS: &[Field] = &[
     ])),
 ];
 
-/// The body of a request to StreamsGroupTopologyDescriptionUpdate.
 pub static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
     always("group_id", Text),
     always("member_id", Text),
@@ -917,7 +844,6 @@ pub static STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: &[Field] = &[
     always("topology_description", Tags),
 ];
 
-/// The body of a request to UnregisterController.
 pub static UNREGISTER_CONTROLLER: &[Field] = &[
     always("controller_id", Fixed(4)),
 ];
