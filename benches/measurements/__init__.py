@@ -13,6 +13,11 @@ COMMANDS = {
         "benches/measurements/dev_cluster.py",
         "Startup, memory and controls of a test cluster, beside kfake and librdkafka's mock",
     ),
+    "dev-groups": Command(
+        "benches/measurements/dev_groups.py",
+        "Twelve tests of consumer groups, each with a test broker of its own",
+        python=python_environment,
+    ),
     "gateway": Command(
         "benches/measurements/gateway.py",
         "CPU time for producing, schema look-ups and search through the gateway",

@@ -1,6 +1,6 @@
-"""Measures a test cluster of three brokers, beside kfake and librdkafka's mock cluster.
+"""Measures one test broker and a cluster of three, beside kfake and librdkafka's mock cluster.
 
-Ready is the time from starting the process until a Metadata response lists three brokers. Memory is
+Ready is the time from starting the process until a Metadata response lists all brokers. Memory is
 the resident size of the process then. The mock runs in kcat. The other two have their controls only
 in their own languages, so the leader move and the crash are measured for Highwater alone: the time
 of the control's HTTP request, which returns when every partition has its leader.
@@ -25,14 +25,15 @@ from harness.script import table
 from harness.session import Session, apis
 from harness.tools import highwater_binary, need_program
 
-BROKERS = 3
-ADDRESSES = re.compile(r"127\.0\.0\.1:\d+(,127\.0\.0\.1:\d+){2}")
-MOCK = ["kcat", "-P", "-t", "t", "-b", "127.0.0.1:1", "-X", f"test.mock.num.brokers={BROKERS}"]
+ADDRESSES = re.compile(r"127\.0\.0\.1:\d+(,127\.0\.0\.1:\d+)*")
+MOCK = ["kcat", "-P", "-t", "t", "-b", "127.0.0.1:1", "-X"]
 COLUMNS = ["Ready (ms)", "Memory (MiB)", "Leader move (ms)", "Crash (ms)"]
 
 
 @contextmanager
-def running(command: Sequence[str | Path], stop: Signals) -> Iterator[tuple[str, list[float]]]:
+def running(
+    command: Sequence[str | Path], brokers: int, stop: Signals
+) -> Iterator[tuple[str, list[float]]]:
     """Yields the line that has the brokers' addresses, and the first two columns."""
     started = time.perf_counter()
     pipes = subprocess.PIPE
@@ -44,7 +45,7 @@ def running(command: Sequence[str | Path], stop: Signals) -> Iterator[tuple[str,
             with closing(Session(address)) as session:
                 listed = session.call("Metadata", 1, Topics=[])["Brokers"]
             ready_ms = (time.perf_counter() - started) * 1000
-            expect(len(listed) == BROKERS, f"{command[0]} lists {listed}")
+            expect(len(listed) == brokers, f"{command[0]} lists {listed}")
             yield line, [ready_ms, resident_mebibytes(process.pid)]
         finally:
             process.send_signal(stop)
@@ -71,9 +72,11 @@ def control_ms(url: str, path: str, body: object = None) -> float:
         return (time.perf_counter() - started) * 1000
 
 
-def measure_highwater() -> list[float]:
-    options = ["--brokers", str(BROKERS), "--topic", "t:6", "--ready-file", "-"]
-    with running([highwater_binary(), "dev", *options], SIGTERM) as (line, figures):
+def measure_highwater(brokers: int) -> list[float]:
+    command = [str(highwater_binary()), "dev", "--topic", "t:6", "--ready-file", "-"]
+    if brokers == 1:
+        return measure_start(command, brokers, SIGTERM)
+    with running([*command, "--brokers", str(brokers)], brokers, SIGTERM) as (line, figures):
         url = json.loads(line)["control"]
         # Whichever broker leads the partition, the second request moves it.
         moves = [{"topic": "t", "partition": 0, "broker": broker} for broker in (2, 1)]
@@ -82,8 +85,8 @@ def measure_highwater() -> list[float]:
         return [*figures, move_ms, control_ms(url, "/brokers/1/crash")]
 
 
-def measure_other(command: Sequence[str | Path]) -> list[float]:
-    with running(command, SIGKILL) as (_, figures):
+def measure_start(command: Sequence[str | Path], brokers: int, stop: Signals) -> list[float]:
+    with running(command, brokers, stop) as (_, figures):
         return figures
 
 
@@ -95,14 +98,19 @@ def main() -> None:
     rounds = parser.parse_args().rounds
     problem = need_program("kcat", "kcat")
     expect(not problem, str(problem))
-    kfake = [kfake_binary(), "-brokers", str(BROKERS)]
+    kfake = kfake_binary()
     # Reads the layouts of the messages before anything is timed.
     apis()
     results = defaultdict(list)
     for _ in range(rounds):
-        results["Highwater"].append(measure_highwater())
-        results["kfake"].append(measure_other(kfake))
-        results["librdkafka's mock"].append(measure_other(MOCK))
+        for count in (1, 3):
+            results[f"Highwater, {count}"].append(measure_highwater(count))
+            others = {
+                "kfake": [kfake, "-brokers", str(count)],
+                "librdkafka's mock": [*MOCK, f"test.mock.num.brokers={count}"],
+            }
+            for name, command in others.items():
+                results[f"{name}, {count}"].append(measure_start(command, count, SIGKILL))
     rows = [[f"Median of {rounds}", *COLUMNS]]
     for name, runs in results.items():
         medians = [f"{statistics.median(column):.1f}" for column in zip(*runs, strict=True)]
