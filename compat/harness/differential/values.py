@@ -13,15 +13,16 @@ from .world import Member, Producer, Topic
 
 THEN = (int(time.time()) - 3 * 3600) * 1000
 """The time of the first record of a topic; each has one a second later than the record before. It is too old to be taken for
-the current time, and so recent that a restart expires no producer."""
+the current time, and so recent that a restart expires no producer. Every retention below is longer, because
+Highwater applies a lowered one at once and Kafka only at its next check."""
 NEVER = uuid.UUID("00000000-0000-4000-8000-00000000beef")
-TOPIC_CONFIGS = [("retention.ms", ["3600000", "-1", "604800000"]), ("cleanup.policy", ["delete", "compact", "compact,delete"]),
+TOPIC_CONFIGS = [("retention.ms", ["86400000", "-1", "604800000"]), ("cleanup.policy", ["delete", "compact", "compact,delete"]),
                  ("max.message.bytes", ["1048588", "2000"]), ("compression.type", ["producer", "uncompressed"]),
                  ("message.timestamp.type", ["CreateTime", "LogAppendTime"]), ("min.insync.replicas", ["1", "2"]),
                  ("segment.bytes", ["1073741824", "1048576"]), ("retention.bytes", ["-1", "1000000"]), ("flush.messages", ["1"]),
                  ("unclean.leader.election.enable", ["true"]), ("delete.retention.ms", ["1000"])]
 GROUP_CONFIGS = [("consumer.session.timeout.ms", ["45000", "50000"]), ("consumer.heartbeat.interval.ms", ["5000", "6000"])]
-BROKER_CONFIGS = [("log.retention.ms", ["3600000"]), ("message.max.bytes", ["1048588"]), ("num.io.threads", ["8"]),
+BROKER_CONFIGS = [("log.retention.ms", ["86400000"]), ("message.max.bytes", ["1048588"]), ("num.io.threads", ["8"]),
                   ("log.cleaner.threads", ["1"]), ("max.connections", ["1000"])]
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 
