@@ -7,6 +7,11 @@ info:
     Served by `highwater dev`, and by a container with HIGHWATER_CONTROL, without authentication.
     Each call returns when it has taken effect. A field that is null counts as absent, and an
     unknown field is refused. docs/start/testing.md explains the controls.
+
+    A POST or DELETE with a query, or with a body that its route does not take, is refused. To keep
+    web pages out, so is a request with an Origin or Sec-Fetch-Site header, and on loopback one
+    whose Host is neither localhost nor an IP address. At most 128 waits run at a time, and each
+    ends if its client closes its side of the connection.
 security: []
 
 paths:
