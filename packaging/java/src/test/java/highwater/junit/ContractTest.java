@@ -13,6 +13,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.TestFactory;
@@ -214,6 +215,10 @@ class ContractTest {
     }
 
     private static Object field(Object object, Object key) throws ReflectiveOperationException {
-        return object instanceof Map<?, ?> map ? map.get(key) : object.getClass().getMethod((String) key).invoke(object);
+        if (object instanceof Map<?, ?> map) {
+            return map.get(key);
+        }
+        String name = Pattern.compile("_(.)").matcher((String) key).replaceAll(match -> match.group(1).toUpperCase());
+        return object.getClass().getMethod(name).invoke(object);
     }
 }
