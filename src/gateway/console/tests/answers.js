@@ -51,7 +51,10 @@ suite("answers of a cluster, behind a login", SECURED_CLUSTER, (test) => {
     await broker.produce("jobs", [{ value: '{"id":1}' }, { value: '{"id":2}' }]);
     await ui.visit("queues");
     await ui.press("Create queue");
+    // The form first looks for dead letters of an earlier queue with this name.
+    ui.expectRefusals(404);
     await ui.submit("Create", { Name: "workers", Topic: "jobs", "Delivery limit": "2" });
+    ui.assertClean();
     const configs = { "highwater.share.redelivery.backoff.ms": "0" };
     await broker.request("PATCH", "/api/v1/queues/workers/configs", { configs });
     await ui.visit("queues/workers/dead-letters");

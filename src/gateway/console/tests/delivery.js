@@ -10,7 +10,10 @@ suite("queues", { options }, (test) => {
     await broker.produce("mail", [{ value: "a" }, { value: "b" }, { value: "c" }]);
     await ui.visit("queues");
     await ui.press("Create queue");
+    // The form first looks for dead letters of an earlier queue with this name.
+    ui.expectRefusals(404);
     await ui.submit("Create", { Name: MARKUP, Topic: "mail" });
+    ui.assertClean();
     await ui.column("Lag", ["3"]);
     const receive = { topics: ["mail"], max_records: 2, timeout: 10_000 };
     await broker.request("POST", `/api/v1/queues/${encodeURIComponent(MARKUP)}/receive`, receive);
