@@ -132,7 +132,7 @@ fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Out
     if !footprint.is_utf8 {
         let version = request.version;
         let flexible = api.is_flexible(request.version);
-        match guard::with_valid_text(api.request_layout(), version, flexible, &request.body) {
+        match guard::with_valid_text(api.layout, version, flexible, &request.body) {
             Ok(body) => request.body = body,
             Err(error) => return Outcome::Close(malformed(api, version, error)),
         }
@@ -176,7 +176,7 @@ fn attach_permit(permit: BytePermit, response: Response) -> Response {
 fn measure(api: &Api, request: &RequestContext, bytes_max: usize) -> Result<Footprint, Malformed> {
     let version = request.version;
     let flexible = api.is_flexible(request.version);
-    guard::measure(api.request_layout(), version, flexible, &request.body, weights(api), bytes_max)
+    guard::measure(api.layout, version, flexible, &request.body, weights(api), bytes_max)
 }
 
 /// Memory per part of a request. `tests/wire/request_memory.rs` checks every API against these

@@ -56,7 +56,7 @@ pub(crate) struct Value<'a> {
 impl<'a> Message<'a> {
     /// Fails on a malformed body, and on one with more than [`guard::ELEMENTS_MAX`] elements.
     pub(crate) fn request(call: &'a Call) -> Result<Self, Malformed> {
-        Self::parse(call, call.api().request_layout(), call.body())
+        Self::parse(call, call.api().layout, call.body())
     }
 
     /// The response of an API that Kafka does not have counts as having no fields.
@@ -242,7 +242,7 @@ impl Value<'_> {
 
 /// True if any version of the requests of `api` has this field, at any level.
 pub(crate) fn request_has(api: &Api, name: &str) -> bool {
-    has_field(api.request_layout(), name)
+    has_field(api.layout, name)
 }
 
 pub(crate) fn response_has(api: &Api, name: &str) -> bool {

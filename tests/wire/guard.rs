@@ -19,7 +19,7 @@ fn admit(api: &Api, version: i16, body: Bytes) -> Result<(), Malformed> {
     if api.name == "Produce" {
         return ProduceRequest::parse(body, version).map(|_| ());
     }
-    guard::check(api.request_layout(), version, api.is_flexible(version), &body).map(|_| ())
+    guard::check(api.layout, version, api.is_flexible(version), &body).map(|_| ())
 }
 
 /// The body of a captured request.

@@ -10,7 +10,7 @@ const UNKNOWN_TAG: &[u8] = &[1, 99, 2, 7, 7];
 
 /// The layout of an API's requests.
 pub(crate) fn layout(api: &Api) -> &'static [Field] {
-    api.request_layout()
+    api.layout
 }
 
 /// Every supported pair of API and version.

@@ -34,7 +34,8 @@ pub struct Api {
     pub advertised_from: i16,
     /// The first version with compact lengths, tagged fields and the flexible headers (KIP-482).
     pub flexible_from: i16,
-    pub(crate) layout: &'static [Field],
+    /// The fields of a request, against which the guard checks its body.
+    pub layout: &'static [Field],
     pub(crate) sent_to: SentTo,
     pub(crate) confirms: Confirms,
     pub(crate) handler: Handler,
@@ -134,11 +135,6 @@ impl Api {
     /// coordinator.
     pub const fn is_long_poll(&self) -> bool {
         matches!(self.key, FETCH | SHARE_FETCH)
-    }
-
-    /// The fields of a request, against which the guard checks its body.
-    pub fn request_layout(&self) -> &'static [Field] {
-        self.layout
     }
 
     /// Whether `version` has compact lengths and tagged fields.

@@ -39,7 +39,7 @@ proptest! {
         body in prop::collection::vec(prop_oneof![4 => 0..4_u8, 1 => any::<u8>()], 0..120),
     ) {
         for api in APIS {
-            let fields = api.request_layout();
+            let fields = api.layout;
             let version = *api.versions.end();
             let flexible = api.is_flexible(version);
             let weigh = |body: &[u8]| measure(fields, version, flexible, body, WEIGHTS, usize::MAX);

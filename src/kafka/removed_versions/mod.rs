@@ -38,7 +38,7 @@ fn translate(mut request: RequestContext) -> HandlerResult {
     let api = Api::find(request.api_key).expect("only supported APIs are translated");
     let removed = request.version;
     let current = *api.versions.start();
-    let upgrade = Rewrite { api, layout: api.request_layout(), from: removed, to: current };
+    let upgrade = Rewrite { api, layout: api.layout, from: removed, to: current };
     if upgrade.is_needed() {
         request.body = upgrade.copy_message(&request.body)?.freeze();
     }

@@ -349,7 +349,7 @@ pub fn request_body(input: &[u8]) -> Allowance {
     if let Some((api, version, body)) = supported_request(input)
         // The broker does not give Produce to the generated decoder.
         && api.name != "Produce"
-        && guard::check(api.request_layout(), version, api.is_flexible(version), body).is_ok()
+        && guard::check(api.layout, version, api.is_flexible(version), body).is_ok()
     {
         let _ = messages::request(api.key, version, Bytes::copy_from_slice(body));
     }

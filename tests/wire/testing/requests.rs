@@ -80,8 +80,7 @@ async fn every_request_is_logged_with_its_outcome_unless_it_is_malformed() {
             let mut peer = Peer::connect(broker.addresses()[0]).await;
             let is_answered = peer.round_trip(api, version, &body).await.is_some();
             let flexible = api.is_flexible(version);
-            let checked =
-                highwater_kafka::guard::check(api.request_layout(), version, flexible, &body);
+            let checked = highwater_kafka::guard::check(api.layout, version, flexible, &body);
             let logged = broker.requests(&RequestFilter::api(api.name)).split_off(before);
             let outcomes = Vec::from_iter(logged.iter().map(|request| !request.disconnected));
             let expected = Vec::from_iter(checked.ok().and(Some(is_answered)));
