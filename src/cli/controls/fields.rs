@@ -17,20 +17,17 @@ impl Fields {
 
     /// `what` names the value in an error.
     pub(super) fn of(what: &str, value: &Value, known: &[&str]) -> Result<Self, ControlError> {
-        let object = value.as_object();
-        Self::new(
-            object.ok_or_else(|| invalid(format!("{what} is not a JSON object")))?.clone(),
-            known,
-        )
+        match value {
+            Value::Object(object) => Self::new(object.clone(), known),
+            _ => Err(invalid(format!("{what} is not a JSON object"))),
+        }
     }
 
     fn new(object: Map<String, Value>, known: &[&str]) -> Result<Self, ControlError> {
-        match object.keys().find(|key| !known.contains(&key.as_str())) {
-            Some(key) => {
-                Err(invalid(format!("unknown field {key:?}; expected {}", known.join(", "))))
-            }
-            None => Ok(Self(object)),
+        if let Some(key) = object.keys().find(|key| !known.contains(&key.as_str())) {
+            return Err(invalid(format!("unknown field {key:?}; expected {}", known.join(", "))));
         }
+        Ok(Self(object))
     }
 
     pub(super) fn get<'a, T>(

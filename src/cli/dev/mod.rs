@@ -16,7 +16,6 @@ use highwater_cli_base::output::table::printable;
 use highwater_cli_base::process::write_line;
 use highwater_cli_files::backup::restore::restore_into;
 use highwater_env::{self as env, Disk};
-use highwater_observe::{self as observe};
 use highwater_testing::{BrokerError, ClusterBroker, TestCluster};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -32,7 +31,6 @@ use super::serve::start_logging;
 pub(super) fn run(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let settings = arguments.broker().settings(arguments.brokers()).map_err(command_error)?;
     let _logging = start_logging(&settings, io::stderr)?;
-    observe::log_panics();
     ControlPort::runtime()?.block_on(serve(arguments))
 }
 

@@ -7,6 +7,7 @@ mod systemd;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_app::cluster::{self, Join, JoinState, Network};
@@ -18,7 +19,7 @@ use highwater_config::{BrokerSettings, Durability, Loaded};
 use highwater_env::{self as env, Clock, Env};
 use highwater_observe::{self as observe, Logging, info, warn};
 
-use self::systemd::Systemd;
+use self::systemd::{Stage, Systemd};
 
 /// A clean shutdown is abandoned after this time, and the next startup runs recovery.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,7 +43,6 @@ fn run_loaded(
     on_started: impl AsyncFnOnce(&Running) -> Result<(), CommandError>,
 ) -> Result<ExitCode, CommandError> {
     let logging = start_logging(&loaded.settings, io::stdout)?;
-    observe::log_panics();
     app::log_notes(&loaded);
     if let Err(error) = env::raise_descriptor_limit() {
         warn!(%error, "failed to raise the open file limit; continuing with the current limit");
@@ -61,7 +61,7 @@ fn run_loaded(
     result
 }
 
-/// `RUST_LOG` takes precedence over `highwater.log.level`.
+/// Also logs panics from now on. `RUST_LOG` takes precedence over `highwater.log.level`.
 pub(super) fn start_logging<W: Write + 'static>(
     settings: &BrokerSettings,
     stream: fn() -> W,
@@ -70,8 +70,10 @@ pub(super) fn start_logging<W: Write + 'static>(
         Ok(filter) => ("RUST_LOG", filter),
         Err(_) => ("highwater.log.level", settings.log_level.clone()),
     };
-    observe::start_logging_to(&filter, stream)
-        .map_err(|e| CommandError::Usage(format!("{origin}: {e}")))
+    let logging = observe::start_logging_to(&filter, stream)
+        .map_err(|e| CommandError::Usage(format!("{origin}: {e}")))?;
+    observe::log_panics();
+    Ok(logging)
 }
 
 /// Runs the broker until a signal or a fatal failure, then shuts it down. A broker of a cluster
@@ -105,7 +107,8 @@ async fn serve(
             None => info!("joined the cluster again"),
         }
         let stop_exporting = otlp::start(env, &running).await;
-        systemd.ready(&running);
+        let broker = running.broker();
+        systemd.enter(Stage::Ready(Arc::clone(&broker.health), Arc::clone(&broker.metrics)));
         let code = tokio::select! {
             name = signals.next() => {
                 info!(signal = name, "stopping");
@@ -114,11 +117,7 @@ async fn serve(
             () = running.failed() => ExitCode::FAILURE,
         };
         let is_final = code == ExitCode::SUCCESS || !is_in_cluster;
-        if is_final {
-            systemd.stopping();
-        } else {
-            systemd.joining_again();
-        }
+        systemd.enter(if is_final { Stage::Stopping } else { Stage::JoiningAgain });
         stop_exporting.await;
         if is_final {
             return stop(&*env.clock, running, &mut signals).await.map(|()| code);

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-use highwater_app::Running;
 use highwater_env::{self as env, Clock};
 use highwater_observe::{Health, Metrics, warn};
 use sd_notify::NotifyState;
@@ -42,9 +41,10 @@ struct Channels {
     finished: Receiver<()>,
 }
 
-enum Stage {
+pub(super) enum Stage {
     Starting,
     Ready(Arc<Health>, Arc<Metrics>),
+    /// The broker has left its cluster.
     JoiningAgain,
     Stopping,
 }
@@ -68,22 +68,7 @@ impl Systemd {
         Self(Some(Channels { stages, finished }))
     }
 
-    /// Reports that the broker accepts requests.
-    pub(super) fn ready(&self, running: &Running) {
-        let broker = running.broker();
-        self.enter(Stage::Ready(Arc::clone(&broker.health), Arc::clone(&broker.metrics)));
-    }
-
-    /// Reports that the broker has left its cluster.
-    pub(super) fn joining_again(&self) {
-        self.enter(Stage::JoiningAgain);
-    }
-
-    pub(super) fn stopping(&self) {
-        self.enter(Stage::Stopping);
-    }
-
-    fn enter(&self, stage: Stage) {
+    pub(super) fn enter(&self, stage: Stage) {
         if let Some(channels) = &self.0 {
             // This fails only if the thread did not start, which has been logged.
             let _ = channels.stages.send(stage);

@@ -10,7 +10,7 @@ use highwater_cli_base::process::Signals;
 use highwater_cli_base::{CommandError, failed, usage};
 use highwater_config::Loaded;
 use highwater_env::{self as env, Env};
-use highwater_observe::{self as observe, warn};
+use highwater_observe::warn;
 use highwater_testing::{ClusterBroker, TestBroker};
 
 use crate::controls::ControlPort;
@@ -32,7 +32,6 @@ pub(super) fn run(
         )));
     }
     let _logging = start_logging(&loaded.settings, io::stdout)?;
-    observe::log_panics();
     app::log_notes(&loaded);
     let settings = app::within_memory_limit(loaded.settings, env::memory_limit());
     ControlPort::runtime()?.block_on(async {

@@ -77,7 +77,6 @@ pub(crate) fn run_by_name(
 /// Ours also takes the flags and subcommands of `highwater`, with or without that name.
 fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError> {
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
     match words.split_first() {
         Some((first, rest)) if Path::new(first).ends_with("highwater") => {
             let mut command = Command::new(std::env::current_exe()?);
@@ -90,7 +89,7 @@ fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError
         Some((first, _)) if first == "help" || parser.find_subcommand(first).is_some() => {
             Err(replace_process(Command::new(std::env::current_exe()?).args(&words)))
         }
-        Some((first, rest)) if !is_flag(first) => {
+        Some((first, rest)) if !first.as_encoded_bytes().starts_with(b"-") => {
             Err(replace_process(Command::new(first).args(rest)))
         }
         _ => {

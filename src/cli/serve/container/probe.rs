@@ -143,10 +143,6 @@ impl AddressFile {
 }
 
 impl OwnBroker {
-    fn find(env: &Env) -> Self {
-        Self::named().unwrap_or_else(|| Self::published(env))
-    }
-
     fn named() -> Option<Self> {
         Variables::new(env::variables()).get("HIGHWATER_BROKER").map(Self::at)
     }
@@ -189,7 +185,7 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
 /// Returns the broker for a command that names only ZooKeeper. It is never guessed, because a
 /// change must not reach another cluster.
 pub(crate) fn broker_instead_of_zookeeper(env: &Env) -> Result<String, CommandError> {
-    let cause = match OwnBroker::find(env) {
+    let cause = match OwnBroker::named().unwrap_or_else(|| OwnBroker::published(env)) {
         OwnBroker::Plaintext(address) => return Ok(address),
         OwnBroker::Unknown => "no broker runs in this container",
         OwnBroker::Starting => {
@@ -225,9 +221,7 @@ pub(super) fn cub(env: &Env) -> Result<(), CommandError> {
             let problem = match count_brokers(&bootstrap, &security).await {
                 Ok(found) if found >= brokers => return Ok(()),
                 Ok(found) => format!("expected {brokers} brokers but found {found}"),
-                Err(error) if error.is_rejected_client() => {
-                    return Err(failed(error));
-                }
+                Err(error) if error.is_rejected_client() => return Err(failed(error)),
                 Err(error) => error.to_string(),
             };
             if env.clock.monotonic() >= deadline {

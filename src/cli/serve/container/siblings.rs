@@ -23,69 +23,58 @@ const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 /// Bitnami's list for `kafka-storage format --initial-controllers`.
 const INITIAL_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
 
-/// What the variables that are no settings say about other brokers.
-#[derive(Debug)]
-pub(super) struct Siblings {
-    /// The node ids, as they are written.
-    initial_controllers: Vec<String>,
+/// Returns the node ids in [`INITIAL_CONTROLLERS`], as they are written.
+pub(super) fn take_initial_controllers(variables: &mut Variables) -> Vec<String> {
+    let list = variables.take(INITIAL_CONTROLLERS).unwrap_or_default();
+    let entries = list.split([',', ';', ' ', '\n']).filter_map(|entry| entry.split_once('@'));
+    entries.map(|(id, _)| id.to_owned()).collect()
 }
 
-impl Siblings {
-    pub(super) fn take_from(variables: &mut Variables) -> Self {
-        let list = variables.take(INITIAL_CONTROLLERS).unwrap_or_default();
-        let entries = list.split([',', ';', ' ', '\n']).filter_map(|entry| entry.split_once('@'));
-        Self { initial_controllers: entries.map(|(id, _)| id.to_owned()).collect() }
+/// `topics` are those to create at startup. One warning replaces the notes about ZooKeeper.
+pub(super) fn check(
+    loaded: &mut Loaded,
+    initial_controllers: &[String],
+    topics: &[TopicSpec],
+) -> Result<(), CommandError> {
+    if loaded.settings.etcd().is_some() {
+        return Ok(());
     }
+    let is_zookeeper =
+        |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
+    let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
+    let replicas = if has_zookeeper { replicas(loaded, topics) } else { None };
+    let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
+    if let Some(evidence) = other_controller(loaded, initial_controllers).or(replicas) {
+        return Err(usage(format!(
+            "{evidence}, so this container is part of a Kafka cluster, but each container \
+             would be a separate cluster. If this is the only one, change that setting. \
+             {SEVERAL_BROKERS}"
+        )));
+    }
+    if has_zookeeper {
+        warn(&format!(
+            "ZooKeeper is not contacted, and its settings have no effect. A single broker \
+             needs none, but several would be separate clusters. {SEVERAL_BROKERS}"
+        ));
+        loaded.notes.retain(
+            |note| !matches!(note, Note::Unknown { key, .. } if key.starts_with("zookeeper.")),
+        );
+    }
+    Ok(())
+}
 
-    /// `topics` are those to create at startup. One warning replaces the notes about ZooKeeper.
-    pub(super) fn check(
-        &self,
-        loaded: &mut Loaded,
-        topics: &[TopicSpec],
-    ) -> Result<(), CommandError> {
-        if loaded.settings.etcd().is_some() {
-            return Ok(());
-        }
-        let is_zookeeper =
-            |note: &Note| matches!(note, Note::Unknown { key, .. } if key == "zookeeper.connect");
-        let has_zookeeper = loaded.notes.iter().any(is_zookeeper);
-        let replicas = if has_zookeeper { replicas(loaded, topics) } else { None };
-        let replicas = replicas.map(|replicas| format!("zookeeper.connect is set, and {replicas}"));
-        if let Some(evidence) = self.other_controller(loaded).or(replicas) {
-            return Err(usage(format!(
-                "{evidence}, so this container is part of a Kafka cluster, but each container \
-                 would be a separate cluster. If this is the only one, change that setting. \
-                 {SEVERAL_BROKERS}"
-            )));
-        }
-        if has_zookeeper {
-            warn(&format!(
-                "ZooKeeper is not contacted, and its settings have no effect. A single broker \
-                 needs none, but several would be separate clusters. {SEVERAL_BROKERS}"
-            ));
-            loaded.notes.retain(
-                |note| !matches!(note, Note::Unknown { key, .. } if key.starts_with("zookeeper.")),
-            );
-        }
-        Ok(())
+fn other_controller(loaded: &Loaded, initial_controllers: &[String]) -> Option<String> {
+    let layers = Layers::from_statics(&loaded.settings.statics);
+    let own_id = loaded.settings.node_id.to_string();
+    if let Some(id) = initial_controllers.iter().find(|id| **id != own_id) {
+        let id = id.escape_debug();
+        return Some(format!("{INITIAL_CONTROLLERS} names node {id} and this is node {own_id}"));
     }
-
-    fn other_controller(&self, loaded: &Loaded) -> Option<String> {
-        let layers = Layers::from_statics(&loaded.settings.statics);
-        let own_id = loaded.settings.node_id.to_string();
-        if let Some(id) = self.initial_controllers.iter().find(|id| **id != own_id) {
-            let id = id.escape_debug();
-            return Some(format!(
-                "{INITIAL_CONTROLLERS} names node {id} and this is node {own_id}"
-            ));
-        }
-        let key =
-            [VOTERS, BOOTSTRAP_SERVERS].into_iter().find(|key| !layers.list(key).is_empty())?;
-        let is_separate = layers.list("process.roles") == ["broker"]
-            || key == BOOTSTRAP_SERVERS
-                && layers.list(key).iter().any(|server| is_other_node(layers, server));
-        is_separate.then(|| format!("{key} names a separate controller"))
-    }
+    let key = [VOTERS, BOOTSTRAP_SERVERS].into_iter().find(|key| !layers.list(key).is_empty())?;
+    let is_separate = layers.list("process.roles") == ["broker"]
+        || key == BOOTSTRAP_SERVERS
+            && layers.list(key).iter().any(|server| is_other_node(layers, server));
+    is_separate.then(|| format!("{key} names a separate controller"))
 }
 
 /// A node can tell by the port of its own controller listener, and by its host if that is a name.

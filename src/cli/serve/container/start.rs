@@ -22,10 +22,9 @@ use super::links::Links;
 use super::paths::{self, DEFAULT_DATA_DIR};
 use super::probe::AddressFile;
 use super::security::{self, Expectations};
-use super::siblings::Siblings;
 use super::users::BitnamiUsers;
 use super::variables::Variables;
-use super::{controlled, topics, unused};
+use super::{controlled, siblings, topics, unused};
 use crate::serve::{announce, run_loaded};
 
 /// The variable by which the image sets its default for `log.dirs`.
@@ -50,8 +49,8 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
     variables.set_default("HIGHWATER_REPLICATION_FACTOR_CAP", true.to_string());
     let users = BitnamiUsers::take_from(files, root, &mut variables)?;
     let topics = topics::take_from(&mut variables)?;
-    let siblings = Siblings::take_from(&mut variables);
-    let control = variables.take(controlled::VARIABLE).filter(|address| !address.is_empty());
+    let initial_controllers = siblings::take_initial_controllers(&mut variables);
+    let control = variables.take(controlled::VARIABLE);
     let mut sources = sources(files, arguments, variables)?;
     let mut loaded = load(files, sources.clone())?;
     AccessSettings::new(files, root).check(&texts, sources.file.as_ref(), &loaded.settings)?;
@@ -76,7 +75,7 @@ pub(super) fn run(env: &Env, arguments: BrokerArguments) -> Result<ExitCode, Com
         sources.presets = presets.map(|(key, value)| (key.into(), value.into())).collect();
         loaded = load(files, sources)?;
     }
-    siblings.check(&mut loaded, &topics)?;
+    siblings::check(&mut loaded, &initial_controllers, &topics)?;
     if let Some(warning) = expectations.check(&loaded.settings)? {
         warn(&warning);
     }
