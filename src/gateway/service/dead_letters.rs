@@ -75,8 +75,9 @@ pub async fn find_topic(
     };
     session.authorize(Operation::Read, Resource::topic(&topic))?;
     let of = DeadLetterTopic { group: group.to_owned(), topic };
-    let has_topic = topic_for(&session.metadata(), Operation::Read, &of.topic).is_ok();
-    if of.is_created_on_demand() && !has_topic {
+    if of.is_created_on_demand()
+        && topic_for(&session.metadata(), Operation::Read, &of.topic).is_err()
+    {
         // A misspelt group would seem to have no dead letters.
         share_groups::members(session, group).await?;
     }
