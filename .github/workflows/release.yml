@@ -65,8 +65,12 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           path: built
-      - run: sort --key=2 built/*/SHA256SUMS > SHA256SUMS && rm built/*/SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes SHA256SUMS built/*/*
+      - name: One npm package has the binaries of all platforms
+        run: |
+          for part in built/*/*.tgz; do tar --extract --file "$part" && rm "$part"; done
+          mkdir release && npm pack --pack-destination release ./package
+      - run: rm built/*/SHA256SUMS && mv built/*/* release && cd release && sha256sum -- * > ../SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes SHA256SUMS release/*
         env:
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}

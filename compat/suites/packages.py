@@ -102,12 +102,11 @@ def run_python_example(wheel: Path, work: Path) -> None:
 
 
 def check_npm(tarballs: list[Path], work: Path) -> None:
-    for tarball in tarballs:
-        with tarfile.open(tarball) as archive:
-            archive.extractall(work / tarball.stem, filter="data")
-        check_licenses((work / tarball.stem / "package" / LICENSES).read_text())
+    (tarball,) = tarballs
     project = copy_example("node", work)
-    run("npm", "install", "--save-dev", for_this_machine(tarballs), cwd=project)
+    run("npm", "install", "--save-dev", tarball, cwd=project)
+    for platform_files in (project / "node_modules/highwater/bin").iterdir():
+        check_licenses((platform_files / LICENSES).read_text())
     run("npm", "test", cwd=project)
     binary = project / "node_modules/.bin/highwater"
     pass_record([binary], [binary], work)

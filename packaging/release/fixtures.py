@@ -9,28 +9,27 @@ from pathlib import Path
 from .tools import ROOT, run, version
 
 NPM_CPUS = {"x86_64": "x64", "aarch64": "arm64"}
-NPM_LINUX = {"os": ["linux"], "libc": ["glibc"]}
-NPM_MACOS = {"os": ["darwin"]}
 LEGAL_FILES = [ROOT / "LICENSE", ROOT / "NOTICE"]
 
 
-def build_npm(files: Path, output: Path) -> None:
-    """`files` is named after its target, and has the binary and the licences."""
-    target = files.name
+def build_npm(targets: list[Path], output: Path) -> None:
+    """One package for all platforms, because npm has one file for each name and version.
+
+    Each of `targets` is named after its Rust target, and has the binary and the licences.
+    """
     with tempfile.TemporaryDirectory() as work:
         package = shutil.copytree(ROOT / "packaging/node", Path(work, "package"))
-        shutil.copytree(files, package, dirs_exist_ok=True)
-        (package / "bin").mkdir()
-        (package / "highwater").move_into(package / "bin")
+        for legal in LEGAL_FILES:
+            shutil.copy(legal, package)
+        for files in targets:
+            system = "linux" if "linux" in files.name else "darwin"
+            cpu = NPM_CPUS[files.name.split("-")[0]]
+            shutil.copytree(files, package / "bin" / f"{system}-{cpu}")
         manifest = json.loads((package / "package.json").read_text())
         del manifest["scripts"]
-        manifest["bin"] = {"highwater": "bin/highwater"}
-        manifest["cpu"] = [NPM_CPUS[target.split("-")[0]]]
-        manifest |= NPM_LINUX if "linux" in target else NPM_MACOS
+        manifest["bin"] = {"highwater": "src/command.js"}
         (package / "package.json").write_text(json.dumps(manifest, indent=2) + "\n")
-        run("npm", "pack", "--silent", "--pack-destination", work, package)
-        (tarball,) = Path(work).glob("*.tgz")
-        shutil.copy(tarball, output / f"highwater-{version()}-{target}.tgz")
+        run("npm", "pack", "--silent", "--pack-destination", output, package)
 
 
 def build_java(output: Path) -> None:

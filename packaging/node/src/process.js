@@ -6,9 +6,11 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { BrokerError } from "./client.js";
 
+const PLATFORM = `${process.platform}-${process.arch}`;
+export const OWN_BINARY = join(import.meta.dirname, "../bin", PLATFORM, "highwater");
+
 export function findBinary() {
-  const own = join(import.meta.dirname, "../bin/highwater");
-  return process.env.HIGHWATER_BIN || (existsSync(own) ? own : "highwater");
+  return process.env.HIGHWATER_BIN || (existsSync(OWN_BINARY) ? OWN_BINARY : "highwater");
 }
 
 export class DevProcess {
