@@ -64,11 +64,11 @@ export class Controls {
   }
 
   async waitUntilStable(group, members, options) {
-    await this.#client.wait("stable", { ...options, group, members });
+    await this.#client.wait("stable", { ...checked(options), group, members });
   }
 
   async waitUntilConsumed(group, topic, options) {
-    await this.#client.wait("consumed", { ...options, group, topic });
+    await this.#client.wait("consumed", { ...checked(options), group, topic });
   }
 
   async expireMember(group, member) {
@@ -81,7 +81,7 @@ export class Controls {
   }
 
   async records(topic, options) {
-    const records = await this.#client.wait("records", { ...options, topic, encoding: "base64" });
+    const records = await this.#client.wait("records", { ...checked(options), topic, encoding: "base64" });
     return records.map((record) => convertContent(record, (text) => Buffer.from(text, "base64")));
   }
 
@@ -120,12 +120,18 @@ class InjectedFault {
   }
 
   async waitUntilFired(options) {
-    await this.#client.wait("fired", { ...options, fault: this.id });
+    await this.#client.wait("fired", { ...checked(options), fault: this.id });
   }
 
   async remove() {
     await this.#client.request("DELETE", `/faults/${this.id}`);
   }
+}
+
+/** The other fixtures take a number in this place, which would be ignored here. */
+function checked(options = {}) {
+  if (typeof options !== "object") throw new TypeError("the options of a wait must be an object");
+  return options;
 }
 
 function encodeRecord(record) {

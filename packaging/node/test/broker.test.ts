@@ -30,6 +30,7 @@ test("the end of a block removes the data, and keeps the report", async () => {
     await using used = broker;
     await used.produce("orders", "é");
     assert.deepEqual((await used.records("orders"))[0].value, Buffer.from([0xc3, 0xa9]));
+    await assert.rejects(used.records("orders", 2 as never), TypeError);
     assert(existsSync(String(used.dataDir)));
   }
   assert(!existsSync(String(broker.dataDir)));
