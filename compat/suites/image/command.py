@@ -23,7 +23,7 @@ from harness import nginx
 from harness.expect import Failed
 from harness.tools import ROOT, highwater_binary, need_program
 
-from . import benchmark, cluster, from_source, modules, podman, runs, trust
+from . import benchmark, cluster, controls, from_source, modules, podman, runs, trust
 
 CHECKS: dict[str, Callable[[], None]] = {
     "port": runs.published_port,
@@ -33,6 +33,7 @@ CHECKS: dict[str, Callable[[], None]] = {
     "setup": runs.setup_script,
     "arguments": runs.arguments,
     "sasl": runs.sasl_is_refused,
+    "controls": controls.check,
     "roots": trust.public_roots,
     "store": trust.https_store,
     "size": runs.size,
