@@ -123,7 +123,7 @@ impl TappedCall {
             }
             Plan::ExpireMember { group, member } => _ = broker.expire_member(&group, &member).await,
             Plan::MoveLeader { topic, partition } => {
-                move_away(broker, Some((topic, partition))).await
+                move_away(broker, Some((topic.as_str(), partition))).await;
             }
             Plan::MoveGroupCoordinator(id) => move_away(broker, broker.group_shard(&id)).await,
             Plan::MoveTransactionCoordinator(id) => {
@@ -269,10 +269,9 @@ fn throttled(call: &Call, body: &[u8], duration: Duration) -> Result<BytesMut, M
 }
 
 /// A move fails while another one is in progress, or if the partition does not exist.
-async fn move_away(broker: &Arc<Broker>, partition: Option<(impl ToString, i32)>) {
-    let Some((topic, index)) = partition.map(|(topic, index)| (topic.to_string(), index)) else {
-        return;
-    };
+async fn move_away(broker: &Arc<Broker>, partition: Option<(&str, i32)>) {
+    let Some((topic, index)) = partition else { return };
+    let topic = topic.to_owned();
     let broker = Arc::clone(broker);
     if let Err(error) = off_thread(move || leaders::move_to_next(broker, &topic, index)).await {
         debug!(%error, "an injected fault did not move its partition");

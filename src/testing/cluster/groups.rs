@@ -123,6 +123,10 @@ impl TestCluster {
                 return Ok(Err(format!("{lag}, from offset {from} on")));
             }
         }
+        // The records may all have been deleted.
+        if wanted > 0 && positions.is_empty() {
+            return Ok(Err(format!("the group {group:?} has no offset in {}", topic.name)));
+        }
         Ok(Ok(()))
     }
 

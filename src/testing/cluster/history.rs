@@ -1,12 +1,16 @@
 //! Tells what clients have done.
 
-use highwater_config::Layers;
-use highwater_config::share::{DEAD_LETTER_TOPIC, ShareSettings, own_dead_letter_topic};
+use highwater_config::share::{
+    DEAD_LETTER_TOPIC, ShareOffsetReset, ShareSettings, own_dead_letter_topic,
+};
+use highwater_config::{Layers, Overrides};
 use highwater_metadata::ConfigResource;
 
 use super::TestCluster;
 use crate::error::ControlError;
-use crate::history::{Finding, FindingKind, History, Partition, Report, Request, RequestFilter};
+use crate::history::{
+    Finding, FindingKind, History, Partition, Report, Request, RequestFilter, ShareState,
+};
 
 impl TestCluster {
     /// Lists the last requests that `filter` selects, oldest first. The log has about the last
@@ -38,31 +42,38 @@ impl TestCluster {
     fn report_of(&self, history: &History) -> Report {
         let mut dead_letters = Vec::new();
         for group in history.share_groups() {
-            let found = self.find_group(&group).ok().flatten();
-            for position in found.into_iter().flat_map(|found| found.partitions) {
-                if let Ok(topic) = self.topic(position.partition.topic.as_str()) {
-                    let partition = Partition::of(&topic, position.partition.partition.get());
-                    history.share_group_is_at(&group, &partition, position.committed.get());
-                }
+            let Ok(Some(found)) = self.find_group(&group) else { continue };
+            let Ok((settings, overrides)) = self.share_settings(&group) else { continue };
+            for position in found.partitions {
+                let Ok(topic) = self.topic(position.partition.topic.as_str()) else { continue };
+                let Ok(is_compacted) = self.is_compacted(topic.name.as_str()) else { continue };
+                let state = ShareState {
+                    finished: position.committed.get(),
+                    starts_at_earliest: settings.offset_reset == ShareOffsetReset::Earliest,
+                    is_compacted,
+                };
+                let partition = Partition::of(&topic, position.partition.partition.get());
+                history.share_group_is_at(&group, &partition, state);
             }
-            dead_letters.extend(self.saved_dead_letters(&group));
+            if settings.has_default_dead_letters && !overrides.contains_key(DEAD_LETTER_TOPIC) {
+                dead_letters.extend(self.saved_dead_letters(&group));
+            }
         }
         let mut report = history.report();
         report.findings.append(&mut dead_letters);
         report
     }
 
-    fn saved_dead_letters(&self, group: &str) -> Option<Finding> {
-        let is_default = self.with_any_run(|run| {
+    fn share_settings(&self, group: &str) -> Result<(ShareSettings, Overrides), ControlError> {
+        self.with_any_run(|run| {
             let broker = run.broker();
             let overrides = broker.metadata.image().overrides(&ConfigResource::Group(group.into()));
             let layers = Layers::from_statics(&broker.settings.statics);
-            ShareSettings::resolve(layers, &overrides).has_default_dead_letters
-                && !overrides.contains_key(DEAD_LETTER_TOPIC)
-        });
-        if !is_default.ok()? {
-            return None;
-        }
+            (ShareSettings::resolve(layers, &overrides), Overrides::clone(&overrides))
+        })
+    }
+
+    fn saved_dead_letters(&self, group: &str) -> Option<Finding> {
         let topic = self.topic(&own_dead_letter_topic(group)).ok()?;
         let indexes = (0..).take(topic.partitions.len());
         let counts = indexes.map(|index| self.count_records(&topic, index));

@@ -37,7 +37,7 @@ pub(crate) struct Launch {
 impl Launch {
     /// A single node in the caller's directories.
     pub(crate) fn of(args: StartArgs) -> Self {
-        let history = Some(Arc::default());
+        let history = Some(Arc::new(History::new(args.settings.memory_bytes)));
         Self { args, brokers: None, topics: Vec::new(), directory: None, chaos_seed: None, history }
     }
 

@@ -57,10 +57,7 @@ impl TestCluster {
         let _changes = self.changes.lock();
         self.settle()?;
         let found = self.topic(topic)?;
-        let policy = self.with_any_run(|run| {
-            SessionFactory::new(Arc::clone(run.broker())).open_internal().cleanup_policy(topic)
-        })?;
-        if !policy.is_some_and(|policy| policy.compact) {
+        if !self.is_compacted(topic)? {
             return Err(ControlError::NotCompacted(topic.to_owned()));
         }
         let failed = |error| ControlError::Failed(format!("cannot compact {topic:?}: {error}"));
@@ -90,5 +87,12 @@ impl TestCluster {
     pub(super) fn topic(&self, name: &str) -> Result<Arc<Topic>, ControlError> {
         let topic = self.with_any_run(|run| run.broker().metadata.image().topic(name).cloned())?;
         topic.ok_or_else(|| ControlError::UnknownTopic(name.to_owned()))
+    }
+
+    pub(super) fn is_compacted(&self, topic: &str) -> Result<bool, ControlError> {
+        let policy = self.with_any_run(|run| {
+            SessionFactory::new(Arc::clone(run.broker())).open_internal().cleanup_policy(topic)
+        })?;
+        Ok(policy.is_some_and(|policy| policy.compact))
     }
 }

@@ -102,6 +102,9 @@ pub enum InvalidFault {
         /// What it lacks.
         missing: &'static str,
     },
+    /// The API is one of SASL, whose requests are answered before any fault sees them.
+    #[error("the fault can never fire, because logins are not disturbed")]
+    Login,
     /// There is no other broker to move a partition to.
     #[error("the fault can never fire, because only a cluster of several brokers moves leaders")]
     OneBroker,
@@ -248,6 +251,7 @@ impl Fault {
         }
         match (self.action, self.times) {
             (Action::Error(ErrorCode::None), _) => Err(InvalidFault::NotAnError),
+            _ if apis.iter().all(|api| api.name.starts_with("Sasl")) => Err(InvalidFault::Login),
             (_, Some(0)) => Err(InvalidFault::NeverFires),
             _ => Ok(()),
         }
@@ -366,5 +370,5 @@ impl Need {
 }
 
 fn has_top_level(api: &Api, name: &str) -> bool {
-    api.request_layout().iter().any(|field| field.name == name)
+    api.layout.iter().any(|field| field.name == name)
 }

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 
 use self::exchange::{Exchange, batch_of};
 pub(crate) use self::exchange::{Fate, Partition};
+pub(crate) use self::progress::ShareState;
 pub(crate) use self::reads::Reader;
 use self::reads::Reads;
 pub use self::report::{Finding, FindingKind, GroupReport, Report};
@@ -36,13 +37,14 @@ use self::writes::Writes;
 use crate::faults::Fault;
 use crate::message::{Message, Struct};
 
-/// The memory for following records. Beyond it, the report covers only what came before.
-const LEDGER_BYTES_MAX: usize = 64 << 20;
+/// The ledger may take this fraction (1/n) of the size of the memory budget. Beyond it, the report
+/// covers only what came before. It outlives the runs of the brokers, so it holds no permit.
+const LEDGER_DIVISOR: usize = 16;
 
 /// The ledger is measured again once requests have named this many partitions.
 const MEASURE_AFTER_PARTITIONS: usize = 4096;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct History {
     requests: Mutex<RequestLog>,
     ledger: Mutex<Ledger>,
@@ -53,11 +55,17 @@ struct Ledger {
     writes: Writes,
     transactions: Transactions,
     reads: Reads,
+    bytes_max: usize,
     unmeasured: usize,
     is_full: bool,
 }
 
 impl History {
+    pub(crate) fn new(budget_bytes: usize) -> Self {
+        let ledger = Ledger { bytes_max: budget_bytes / LEDGER_DIVISOR, ..Ledger::default() };
+        Self { requests: Mutex::default(), ledger: Mutex::new(ledger) }
+    }
+
     /// True if recording the request decompresses records.
     pub(crate) fn must_decompress(call: &Call) -> bool {
         call.api().name == "Produce"
@@ -110,11 +118,10 @@ impl History {
         self.ledger.lock().reads.share_groups()
     }
 
-    /// A share group has finished the records below `offset`, or has started there.
-    pub(crate) fn share_group_is_at(&self, group: &str, partition: &Partition, offset: i64) {
+    pub(crate) fn share_group_is_at(&self, group: &str, partition: &Partition, at: ShareState) {
         let mut ledger = self.ledger.lock();
         if !ledger.is_full {
-            ledger.reads.share_group_is_at(group, partition, offset);
+            ledger.reads.share_group_is_at(group, partition, at);
         }
     }
 
@@ -122,8 +129,8 @@ impl History {
         let ledger = self.ledger.lock();
         let mut report = Report::of(&ledger.writes, &ledger.reads);
         if ledger.is_full {
-            let message = "the broker stopped following records when that needed 64 MiB, so the \
-                           rest of the run is not covered";
+            let message = "the broker ran out of memory for following records, so the rest of the \
+                           run is not covered; raise highwater.memory.bytes";
             report.findings.push(Finding::new(FindingKind::Incomplete, 0, message.to_owned()));
         }
         report
@@ -163,7 +170,7 @@ impl Ledger {
         if self.unmeasured >= MEASURE_AFTER_PARTITIONS {
             self.unmeasured = 0;
             let bytes = self.writes.bytes() + self.transactions.bytes() + self.reads.bytes();
-            self.is_full = bytes > LEDGER_BYTES_MAX;
+            self.is_full = bytes > self.bytes_max;
         }
     }
 }

@@ -79,6 +79,15 @@ pub(super) struct Run {
     pub(super) is_listed: bool,
 }
 
+/// What no response tells about a share group in a partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShareState {
+    /// The group has finished the records below this offset, or has started there.
+    pub(crate) finished: i64,
+    pub(crate) starts_at_earliest: bool,
+    pub(crate) is_compacted: bool,
+}
+
 /// How well a new run fits a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fit {
@@ -126,6 +135,10 @@ impl Progress {
         match self.start {
             Some(Start::Committed(committed)) if committed != run.offset => Some(Fit::Possible),
             Some(Start::NoOffset) if run.is_listed => Some(Fit::Reset),
+            // A member that has kept its partition through a rebalance goes on where it was.
+            Some(Start::NoOffset) if self.position.is_some_and(|at| at != run.offset) => {
+                Some(Fit::Possible)
+            }
             Some(_) => Some(Fit::Expected),
             None => (self.position == Some(run.offset)).then_some(Fit::Expected),
         }
@@ -178,6 +191,14 @@ impl Progress {
         self.reach(offset, Some(if is_first_position { Gap::NoOffset } else { Gap::Commit }));
         self.has_offset = true;
         self.last_active = Some(now);
+    }
+
+    /// What was deleted before the group came, or replaced by compaction, is not its to skip.
+    pub(super) fn finish_shared(&mut self, state: ShareState) {
+        let first = self.delivered.within(0..state.finished).next();
+        let start = first.map_or(state.finished, |first| first.start);
+        self.reach(start, (!state.starts_at_earliest).then_some(Gap::ShareStart));
+        self.reach(state.finished, (!state.is_compacted).then_some(Gap::Deleted));
     }
 
     pub(super) fn reach(&mut self, offset: i64, gap: Option<Gap>) {

@@ -16,7 +16,7 @@ use highwater_records::scan::scan;
 use highwater_types::error_code::ErrorCode;
 
 use super::exchange::{Commit, Exchange, Partition};
-use super::progress::{Gap, Progress, Protection, Run};
+use super::progress::{Gap, Progress, Protection, Run, ShareState};
 use super::ranges::Ranges;
 use super::writes::Writes;
 use crate::message::Struct;
@@ -27,6 +27,8 @@ pub(crate) struct Reader {
     group: Option<Arc<str>>,
     /// Where each partition goes on. An incremental fetch leaves out those that have not moved.
     positions: BTreeMap<Partition, i64>,
+    /// The offsets that have only met errors so far. An incremental fetch does not repeat them.
+    unserved: BTreeMap<Partition, i64>,
     out_of_range: BTreeSet<Partition>,
     /// What ListOffsets has returned since the last fetch of each partition.
     listed: BTreeMap<Partition, i64>,
@@ -92,21 +94,22 @@ impl Reads {
     pub(super) fn fetched(&mut self, exchange: &Exchange, reader: &mut Reader, writes: &Writes) {
         let Some(answered) = exchange.answered() else { return };
         let client_id = exchange.call.client_id();
-        for (partition, request) in exchange.requested() {
+        let requested = exchange.requested();
+        for (partition, request) in &requested {
+            let offset = request.number("fetch_offset");
+            reader.unserved.extend(offset.map(|offset| (partition.clone(), offset)));
+        }
+        let served = reader.unserved.extract_if(.., |partition, _| match answered.get(partition) {
+            Some(response) => !response.has_error(),
+            None => requested.contains_key(partition),
+        });
+        for (partition, offset) in Vec::from_iter(served) {
             let response = answered.get(&partition);
-            if let Some(offset) = request.number("fetch_offset")
-                && response.is_none_or(|response| !response.has_error())
-            {
-                let log_start = response.and_then(|response| response.number("log_start_offset"));
-                let was_out_of_range = reader.out_of_range.remove(&partition);
-                let is_listed = reader.listed.remove(&partition) == Some(offset);
-                self.position(
-                    client_id,
-                    reader,
-                    partition,
-                    Run { offset, log_start, was_out_of_range, is_listed },
-                );
-            }
+            let log_start = response.and_then(|response| response.number("log_start_offset"));
+            let was_out_of_range = reader.out_of_range.remove(&partition);
+            let is_listed = reader.listed.remove(&partition) == Some(offset);
+            let run = Run { offset, log_start, was_out_of_range, is_listed };
+            self.position(client_id, reader, partition, run);
         }
         for (partition, response) in answered {
             if response.number("error_code") == Some(ErrorCode::OffsetOutOfRange.number().into()) {
@@ -191,10 +194,10 @@ impl Reads {
         BTreeSet::from_iter(groups).into_iter().collect()
     }
 
-    pub(super) fn share_group_is_at(&mut self, group: &str, partition: &Partition, offset: i64) {
+    pub(super) fn share_group_is_at(&mut self, group: &str, partition: &Partition, at: ShareState) {
         let reads = self.partitions.get_mut(partition);
         if let Some(progress) = reads.and_then(|reads| reads.groups.get_mut(group)) {
-            progress.reach(offset, Some(Gap::ShareStart));
+            progress.finish_shared(at);
         }
     }
 
@@ -225,11 +228,15 @@ impl PartitionReads {
         gap: Range<i64>,
         acknowledged: &Ranges,
     ) -> Vec<Range<i64>> {
-        let clients = progress.clients.iter().filter_map(|id| self.clients.get(id));
+        let is_known = progress.position.is_some();
         // If no connection is known to be the group's, one may have been taken for another group's.
-        let possible = clients.map(|client| match progress.position {
-            Some(_) => &client.without_group,
-            None => &client.all,
+        // A consumer that seeks, and commits through a producer, does not even show its client id.
+        let possible = self.clients.iter().filter_map(|(id, client)| {
+            match (progress.clients.contains(id), is_known) {
+                (true, false) => Some(&client.all),
+                (true, true) | (false, false) => Some(&client.without_group),
+                (false, true) => None,
+            }
         });
         let mut missing = Vec::from_iter(acknowledged.within(gap));
         for delivered in possible.chain([&progress.delivered]) {

@@ -1,7 +1,7 @@
 //! What producers have written: the acknowledged offsets, repeats, and where each key went.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -100,9 +100,7 @@ pub(super) fn written_batches(exchange: &Exchange) -> Vec<Batch> {
 }
 
 fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 /// The age counts in real time, because an advance of the test clock makes every record look old.

@@ -110,6 +110,9 @@ fn a_wait_for_consumption_needs_its_number_of_records() {
     let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
     connection.call(8, &commit_request("g", "orders", vec![offset_of(0, 2)])).unwrap();
     assert_eq!([1, 2, 3].map(|records| wait(records).is_ok()), [true, true, false]);
+    broker.advance_clock(Duration::from_hours(8 * 24));
+    let misspelt = broker.wait_until_consumed("h", "orders", Duration::ZERO).unwrap_err();
+    assert!(misspelt.to_string().contains("\"h\" has no offset in orders"), "{misspelt}");
 }
 
 #[test]

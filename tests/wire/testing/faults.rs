@@ -55,6 +55,9 @@ async fn every_version_of_every_api_carries_the_error_in_a_valid_response() {
     let broker = TestBroker::start();
     let mut peer = Peer::connect(broker.addresses()[0]).await;
     for (api, version) in synthetic::versions() {
+        if api.name.starts_with("Sasl") {
+            continue;
+        }
         let what = format!("{} v{version}", api.name);
         let id = broker.inject(Fault::error(ErrorCode::PolicyViolation).api(api.name)).unwrap();
         let mut body = synthetic::body(api, version).to_vec();
@@ -285,6 +288,7 @@ fn faults_that_cannot_fire_are_rejected() {
         (Fault::disconnect().api("Heartbeat").transactional_id("t"), "no transactional id"),
         (Fault::expire_member().api("Produce"), "Produce has no member id"),
         (Fault::throttle(Duration::ZERO).api("SaslHandshake"), "no throttle time"),
+        (Fault::disconnect().api("SaslAuthenticate"), "logins are not disturbed"),
         (Fault::move_leader(), "only a cluster"),
     ] {
         let error = broker.inject(fault).unwrap_err().to_string();

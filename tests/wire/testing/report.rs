@@ -4,18 +4,21 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use highwater::testing::{
-    ErrorCode, Fault, FindingKind, NewRecord, Report, TestBroker, TestCluster,
+    ErrorCode, Fault, FindingKind, NewRecord, Report, TestBroker, TestCluster, Topic,
 };
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, FetchRequest, MetadataRequest, OffsetFetchRequest,
-    ShareGroupHeartbeatRequest, create_topics_request::CreatableTopic,
+    CreateTopicsRequest, FetchRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+    OffsetFetchRequest, ShareGroupHeartbeatRequest, create_topics_request::CreatableTopic,
 };
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+use rdkafka::producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, Producer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
 use super::{TIMEOUT, config, coordinator, producer, send, with_orders};
@@ -46,8 +49,8 @@ struct Reader {
 
 impl Reader {
     fn new(cluster: &TestCluster, group: &'static str) -> Self {
-        coordinator(cluster, 0, group);
-        Self { group, connection: Connection::open(cluster.bootstrap_servers(), TIMEOUT).unwrap() }
+        let broker = cluster.broker(coordinator(cluster, 0, group)).unwrap();
+        Self { group, connection: Connection::open(broker.address(), TIMEOUT).unwrap() }
     }
 
     fn committed(&mut self) -> i64 {
@@ -152,6 +155,65 @@ fn each_way_of_passing_records_has_its_cause() {
 }
 
 #[test]
+fn a_fetch_session_delivers_a_partition_whose_first_fetch_has_failed() {
+    let cluster = TestBroker::builder().topic("orders", 1).start_cluster(2).unwrap();
+    write(&cluster, 1);
+    let mut reader = Reader::new(&cluster, "g");
+    reader.committed();
+    cluster.move_leader("orders", 0, 1).unwrap();
+    let mut fetcher = Connection::open(cluster.broker(2).unwrap().address(), TIMEOUT).unwrap();
+    let partition = FetchPartition::default().with_partition_max_bytes(1000);
+    let topic = FetchTopic::default().with_topic(text("orders").into());
+    let topics = vec![topic.with_partitions(vec![partition])];
+    let full = FetchRequest::default().with_session_epoch(0).with_topics(topics);
+    let refused = fetcher.call(12, &full).unwrap();
+    let code = refused.responses[0].partitions[0].error_code;
+    assert_eq!(code, ErrorCode::NotLeaderOrFollower.number());
+    cluster.move_leader("orders", 0, 2).unwrap();
+    let next = FetchRequest::default().with_session_id(refused.session_id).with_session_epoch(1);
+    let served = fetcher.call(12, &next).unwrap();
+    assert!(served.responses[0].partitions[0].records.as_ref().is_some_and(|all| !all.is_empty()));
+    assert_eq!(counts(&cluster.report(), "g"), [1, 0, 0, 0]);
+}
+
+#[test]
+fn a_group_that_commits_through_another_client_has_lost_only_what_nobody_got() {
+    let broker = with_orders();
+    write(&broker, 3);
+    let mut config = config(broker.bootstrap_servers());
+    let committer: BaseConsumer = config.set("group.id", "g").create().unwrap();
+    let mut reader = Reader::new(&broker, "g");
+    reader.fetch(0);
+    reader.fetch(1);
+    let mut end = TopicPartitionList::new();
+    end.add_partition_offset("orders", 0, Offset::Offset(3)).unwrap();
+    committer.commit(&end, CommitMode::Sync).unwrap();
+    assert_eq!(broker.report().lost(), 1);
+}
+
+#[test]
+fn a_group_without_offsets_does_not_take_the_connection_of_one_that_seeks() {
+    let broker = with_orders();
+    write(&broker, 3);
+    let mut idle = Reader::new(&broker, "idle");
+    idle.committed();
+    idle.fetch(0);
+    idle.committed();
+    let mut first = Reader::new(&broker, "g");
+    first.commit(0);
+    first.committed();
+    first.fetch(0);
+    let mut second = Reader::new(&broker, "g");
+    first.commit(1);
+    second.committed();
+    for offset in 0..3 {
+        second.fetch(offset);
+    }
+    second.commit(3);
+    assert_eq!(broker.report().lost(), 0, "{}", broker.report());
+}
+
+#[test]
 fn groups_that_cannot_be_told_apart_are_accused_of_nothing() {
     let broker = with_orders();
     write(&broker, 1);
@@ -252,6 +314,21 @@ async fn split_keys_backfills_and_unfired_faults_are_found() {
 }
 
 #[test]
+fn a_run_that_outgrows_its_share_of_the_memory_has_an_incomplete_report() {
+    let builder = TestBroker::builder().set("highwater.memory.bytes", "16MiB");
+    let broker = builder.topic("orders", 1).start().unwrap();
+    assert_eq!(broker.report().strict_failure(), None);
+    let producer: BaseProducer =
+        config(broker.bootstrap_servers()).set("batch.num.messages", "10").create().unwrap();
+    for key in 0..50_000_u32 {
+        producer.send(BaseRecord::to("orders").key(&key.to_be_bytes()).payload("v")).unwrap();
+    }
+    producer.flush(TIMEOUT).unwrap();
+    assert_eq!(findings(&broker), [(FindingKind::Incomplete, 0)]);
+    assert!(broker.report().strict_failure().is_some());
+}
+
+#[test]
 fn a_start_that_only_our_default_has_chosen_is_named() {
     for (defaults, start, saved) in [("safe", 0, 1), ("kafka", -1, 0)] {
         let builder = TestBroker::builder().set("highwater.defaults", defaults);
@@ -278,11 +355,9 @@ fn a_start_that_only_our_default_has_chosen_is_named() {
     }
 }
 
-#[test]
-fn a_share_group_has_skips_repeats_and_dead_letters() {
-    let broker = with_orders();
-    write(&broker, 2);
-    let mut connection = Reader::new(&broker, "q").connection;
+/// A member of the group `q`, which reads `orders-0`.
+fn share_member(broker: &TestBroker) -> (Connection, ShareMember) {
+    let mut connection = Reader::new(broker, "q").connection;
     let join = ShareGroupHeartbeatRequest::default()
         .with_group_id(text("q").into())
         .with_member_id(text("member"))
@@ -290,7 +365,45 @@ fn a_share_group_has_skips_repeats_and_dead_letters() {
     assert_eq!(connection.call(1, &join).unwrap().error_code, 0);
     let topics = connection.call(12, &MetadataRequest::default().with_topics(None)).unwrap().topics;
     let orders = topics.iter().find(|topic| topic.name.as_ref().unwrap().as_str() == "orders");
-    let mut member = ShareMember::new("q", "member", orders.unwrap().topic_id, 0);
+    (connection, ShareMember::new("q", "member", orders.unwrap().topic_id, 0))
+}
+
+#[test]
+fn a_share_group_does_not_skip_what_compaction_has_replaced() {
+    let compacted = Topic::new("orders", 1).set("cleanup.policy", "compact");
+    let broker = TestBroker::builder().topic_with(compacted).start().unwrap();
+    for key in ["a", "b", "a", "c", "c"] {
+        broker.produce("orders", [NewRecord::keyed(key, "v")]).unwrap();
+    }
+    broker.compact("orders").unwrap();
+    let earliest = AlterableConfig::default()
+        .with_name(text("share.auto.offset.reset"))
+        .with_value(Some(text("earliest")));
+    let group = AlterConfigsResource::default().with_resource_type(32);
+    let group = group.with_resource_name(text("q")).with_configs(vec![earliest]);
+    let alter = IncrementalAlterConfigsRequest::default().with_resources(vec![group]);
+    let altered = Reader::new(&broker, "q").connection.call(1, &alter).unwrap();
+    assert_eq!(altered.responses[0].error_code, 0);
+    let (mut connection, mut member) = share_member(&broker);
+    let started = Instant::now();
+    while broker.wait_until_consumed("q", "orders", Duration::ZERO).is_err() {
+        assert!(started.elapsed() < TIMEOUT, "{}", broker.report());
+        let fetched = connection.call(1, &member.fetch(10, &[])).unwrap().responses;
+        for partition in fetched.iter().flat_map(|topic| &topic.partitions) {
+            for acquired in &partition.acquired_records {
+                let offsets = acquired.first_offset..=acquired.last_offset;
+                connection.call(1, &member.acknowledge(&[(offsets, share::ACCEPT)])).unwrap();
+            }
+        }
+    }
+    assert_eq!(broker.report().lost(), 0, "{}", broker.report());
+}
+
+#[test]
+fn a_share_group_has_skips_repeats_and_dead_letters() {
+    let broker = with_orders();
+    write(&broker, 2);
+    let (mut connection, mut member) = share_member(&broker);
     while broker.report().lost() == 0 {
         connection.call(1, &member.fetch(1, &[])).unwrap();
     }
