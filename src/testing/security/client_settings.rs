@@ -31,7 +31,12 @@ impl ClientSettings {
     /// Like [`librdkafka`](Self::librdkafka), for a consumer whose classic group rebalances at
     /// once. With `group.protocol=consumer`, clients reject the heartbeat interval and need none.
     pub fn librdkafka_consumer(&self) -> BTreeMap<String, String> {
-        for_consumer(&self.librdkafka, "fetch.wait.max.ms")
+        let mut settings = for_consumer(&self.librdkafka, "fetch.wait.max.ms");
+        // A heartbeat waits until another timer wakes librdkafka, by default for up to 500 ms.
+        settings.insert("topic.metadata.refresh.interval.ms".to_owned(), "100".to_owned());
+        // This default would follow the interval.
+        settings.insert("metadata.max.age.ms".to_owned(), "900000".to_owned());
+        settings
     }
 
     /// The same for Java's consumer.
