@@ -158,7 +158,7 @@ impl TestCluster {
     /// Counts the records that have been written to a partition, without those of aborted
     /// transactions. Each offset that has been deleted counts as a record.
     pub(super) fn count_records(&self, topic: &Topic, index: i32) -> Result<u64, ControlError> {
-        self.inspect(topic, index, |offsets| {
+        self.inspect(topic, index, |_, offsets| {
             let mut count = offsets.view.log_end.get();
             let _ = for_each_batch(offsets, Offset::ZERO..offsets.view.log_end, |batch| {
                 if batch.is_skipped {
@@ -177,11 +177,25 @@ impl TestCluster {
         index: i32,
         from: Offset,
     ) -> Result<bool, ControlError> {
-        self.inspect(topic, index, move |offsets| {
-            let found = for_each_batch(offsets, from..offsets.view.log_end, |batch| {
-                if batch.is_skipped { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        self.inspect(topic, index, move |broker, offsets| {
+            let mut is_found = false;
+            let mut read = Ok(());
+            let _ = for_each_batch(offsets, from..offsets.view.log_end, |batch| {
+                if !batch.is_skipped {
+                    // Compaction keeps the offsets of a batch, also without its last records.
+                    let rest = from.max(batch.offsets.start)..batch.offsets.end;
+                    read = offsets.view.read_records(rest, &broker.budget, &mut |_| {
+                        is_found = true;
+                        ControlFlow::Break(())
+                    });
+                }
+                if is_found || read.is_err() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             })?;
-            Ok(found.is_break())
+            read.map(|()| is_found)
         })
     }
 
@@ -190,11 +204,12 @@ impl TestCluster {
         &self,
         topic: &Topic,
         index: i32,
-        read: impl FnOnce(&OffsetSnapshot) -> io::Result<T> + Send + 'static,
+        read: impl FnOnce(&Broker, &OffsetSnapshot) -> io::Result<T> + Send + 'static,
     ) -> Result<T, ControlError> {
         let name = topic.name.clone();
         let work = move |broker: Arc<Broker>| {
-            offsets_of(&broker, name.as_str(), index)?.as_ref().map(read).transpose()
+            let offsets = offsets_of(&broker, name.as_str(), index)?;
+            offsets.map(|offsets| read(&broker, &offsets)).transpose()
         };
         let leader = topic.partitions[index as usize].leader.get();
         let result = self.with_run(leader, |run| run.call_blocking(work))?;

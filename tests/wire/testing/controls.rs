@@ -116,6 +116,23 @@ fn a_wait_for_consumption_needs_its_number_of_records() {
 }
 
 #[test]
+fn offsets_that_compaction_has_emptied_are_no_lag() {
+    let topic = Topic::new("orders", 1).set("cleanup.policy", "compact");
+    let builder = TestBroker::builder().topic_with(topic.set("delete.retention.ms", 1));
+    let broker = builder.start().unwrap();
+    let tombstone = NewRecord { value: None, ..NewRecord::keyed("b", "") };
+    broker.produce("orders", [NewRecord::keyed("a", "v"), tombstone]).unwrap();
+    coordinator(&broker, 0, "g");
+    let mut connection = Connection::open(broker.bootstrap_servers(), TIMEOUT).unwrap();
+    connection.call(8, &commit_request("g", "orders", vec![offset_of(0, 1)])).unwrap();
+    broker.compact("orders").unwrap();
+    assert!(broker.wait_until_consumed("g", "orders", Duration::ZERO).is_err());
+    broker.advance_clock(Duration::from_secs(10));
+    broker.compact("orders").unwrap();
+    broker.wait_until_consumed("g", "orders", Duration::ZERO).unwrap();
+}
+
+#[test]
 fn produced_records_come_back_whole_also_if_they_fill_several_batches() {
     let small = Topic::new("orders", 2).set("max.message.bytes", 1000);
     for cluster in node_and_cluster(&TestBroker::builder().topic_with(small)) {
