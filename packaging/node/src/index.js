@@ -10,6 +10,7 @@ export { BrokerError };
 
 const DEFAULT_TIMEOUT_MS = 60_000;
 const LOG_TAIL_LINES = 100;
+const COMMON_OPTIONS = ["test", "strict", "timeoutMs"];
 
 export class TestBroker extends Controls {
   #process;
@@ -23,8 +24,10 @@ export class TestBroker extends Controls {
   }
 
   static attach(options = {}) {
-    const control = options.controlUrl ?? process.env.HIGHWATER_CONTROL_URL;
-    const bootstrap = options.bootstrapServers ?? process.env.KAFKA_BOOTSTRAP_SERVERS;
+    const { controlUrl, bootstrapServers, ...rest } = options;
+    refuseUnknown(rest);
+    const control = controlUrl ?? process.env.HIGHWATER_CONTROL_URL;
+    const bootstrap = bootstrapServers ?? process.env.KAFKA_BOOTSTRAP_SERVERS;
     if (!control || !bootstrap) {
       throw new BrokerError("attach needs both addresses, or `highwater dev -- COMMAND`");
     }
@@ -97,10 +100,17 @@ export class TestBroker extends Controls {
   }
 }
 
+/** A misspelt `strict` would let a test pass. */
+function refuseUnknown(options) {
+  const unknown = Object.keys(options).find((name) => !COMMON_OPTIONS.includes(name));
+  if (unknown) throw new TypeError(`unknown option ${unknown}`);
+}
+
 function toArguments({ topics = [], settings, users = [], tls, ...options }) {
   // The log is shown only on failure, so it can be more detailed than that of `highwater dev`.
   const pairs = Object.entries({ "highwater.log.level": "info", ...settings });
-  const { brokers, asVersion, fromDir, chaos } = options;
+  const { brokers, asVersion, fromDir, chaos, ...rest } = options;
+  refuseUnknown(rest);
   const named = Object.entries({ brokers, "as-version": asVersion, "from-dir": fromDir, chaos });
   return [
     ...topics.map((topic) => `--topic=${topic}`),

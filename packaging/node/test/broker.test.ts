@@ -56,3 +56,8 @@ test("a missing binary is named", async (t) => {
   t.mock.property(process, "env", { HIGHWATER_BIN: join(import.meta.dirname, "absent") });
   await assert.rejects(TestBroker.start(), /absent ENOENT/);
 });
+
+test("a misspelt option is refused", async () => {
+  await assert.rejects(TestBroker.start({ stict: true } as never), /unknown option stict/);
+  assert.throws(() => TestBroker.attach({ topics: [] } as never), /unknown option topics/);
+});
