@@ -381,6 +381,6 @@ components:
       additionalProperties: false
       required: [kind, count, message]
       properties:
-        kind: {enum: [duplicate_writes, split_keys, unfired_fault, saved_by_default, shared_client_id, incomplete]}
+        kind: {enum: [duplicate_writes, split_keys, unfired_fault, saved_by_default, shared_client_id, unfollowed_group, incomplete]}
         count: *count
         message: {type: string}

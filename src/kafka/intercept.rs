@@ -25,6 +25,9 @@ pub trait InterceptorSource: Debug + Send + Sync {
 pub trait Interceptor: Debug + Send + Sync {
     /// Runs on an async thread, in place of [`Call::start`].
     fn start(self: Arc<Self>, call: Call) -> Admitted;
+
+    /// The client has closed its end. Its pending requests may still get responses.
+    fn client_closed(&self);
 }
 
 /// A request that has not been validated or passed to its handler.

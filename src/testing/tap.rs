@@ -73,6 +73,10 @@ impl Interceptor for Tap {
         }
         Admitted { outcome: tapped.recorded(admitted.outcome), ..admitted }
     }
+
+    fn client_closed(&self) {
+        self.reader.lock().is_closed = true;
+    }
 }
 
 fn serial(effect: impl Future<Output = Outcome> + Send + 'static) -> Admitted {

@@ -207,6 +207,9 @@ impl Connection {
                 }
                 Poll::Ready(0) => {
                     self.responses.end(CloseReason::ClientClosed);
+                    if let Some(interceptor) = &self.dispatch.interceptor {
+                        interceptor.client_closed();
+                    }
                     let deadline = self.broker.env.clock.sleep(HALF_CLOSED_POLL_MAX);
                     self.half_closed = Some(Box::pin(deadline));
                     continue;

@@ -159,11 +159,16 @@ impl Ledger {
                     committed.apply(writes, reads);
                 }
             }
-            "OffsetFetch" if is_sent => reads.offsets_fetched(exchange, writes),
+            "OffsetFetch" if is_sent => reads.offsets_fetched(exchange, reader, writes),
             "ListOffsets" if is_sent => reader.offsets_listed(exchange),
-            "Fetch" if is_sent => reads.fetched(exchange, reader, writes),
-            "ShareFetch" if is_sent => reads.share_fetched(exchange, writes),
+            "Fetch" if is_sent && !reader.is_closed => reads.fetched(exchange, reader, writes),
+            "ShareFetch" if is_sent && !reader.is_closed => reads.share_fetched(exchange, writes),
             "AlterShareGroupOffsets" => reads.share_offsets_altered(exchange),
+            "SyncGroup"
+            | "Heartbeat"
+            | "LeaveGroup"
+            | "ConsumerGroupHeartbeat"
+            | "StreamsGroupHeartbeat" => reads.member_seen(exchange),
             _ => return,
         }
         self.unmeasured += exchange.request.root.descendants().len();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use highwater_types::Timestamp;
 
@@ -16,7 +16,9 @@ pub(super) struct Progress {
     /// The client ids that have asked for the group's offset, or committed one.
     pub(super) clients: BTreeSet<Arc<str>>,
     /// What OffsetFetch has returned, until a fetch follows.
-    start: Option<Start>,
+    pub(super) start: Option<Start>,
+    /// The connection that has asked for it.
+    pub(super) asker: Weak<()>,
     /// Where the group's next fetch is expected. `None` until one is known to be the group's.
     pub(super) position: Option<i64>,
     frontier: i64,
@@ -34,7 +36,7 @@ pub(super) struct Progress {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Start {
+pub(super) enum Start {
     NoOffset,
     Committed(i64),
 }
@@ -68,7 +70,7 @@ pub(super) enum Protection {
 }
 
 /// A fetch at another offset than the one at which its connection had stopped.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Run {
     pub(super) offset: i64,
     /// `None` if the response leaves the partition out.
@@ -86,6 +88,16 @@ pub(crate) struct ShareState {
     pub(crate) finished: i64,
     pub(crate) starts_at_earliest: bool,
     pub(crate) is_compacted: bool,
+}
+
+/// What the last request of a group's members has shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// Its consumers may assign partitions to themselves.
+    #[default]
+    Unknown,
+    Joined,
+    Left,
 }
 
 /// How well a new run fits a group.
@@ -128,19 +140,22 @@ impl Progress {
         self.frontier = self.frontier.max(committed);
     }
 
-    pub(super) fn fit(&self, client_id: &str, run: Run) -> Option<Fit> {
+    pub(super) fn fit(&self, client_id: &str, run: Run, presence: Presence) -> Option<Fit> {
         if !self.clients.contains(client_id) {
             return None;
         }
+        // Without a member, the offset may only have been looked up to compute the lag.
+        let has_member = presence == Presence::Joined;
+        let possible = has_member.then_some(Fit::Possible);
+        let goes_on = self.position == Some(run.offset);
         match self.start {
-            Some(Start::Committed(committed)) if committed != run.offset => Some(Fit::Possible),
+            Some(_) if !has_member && self.asker.strong_count() == 0 => None,
+            Some(Start::Committed(committed)) if committed != run.offset => possible,
             Some(Start::NoOffset) if run.is_listed => Some(Fit::Reset),
             // A member that has kept its partition through a rebalance goes on where it was.
-            Some(Start::NoOffset) if self.position.is_some_and(|at| at != run.offset) => {
-                Some(Fit::Possible)
-            }
+            Some(Start::NoOffset) if self.position.is_some() && !goes_on => possible,
             Some(_) => Some(Fit::Expected),
-            None => (self.position == Some(run.offset)).then_some(Fit::Expected),
+            None => (goes_on && presence != Presence::Left).then_some(Fit::Expected),
         }
     }
 

@@ -3,7 +3,8 @@
 //! A Fetch request does not name its group. A consumer asks for its group's offset before it reads
 //! a partition, though, and keeps its connections to itself. So a connection belongs to the one
 //! group with its client id that is expected at the offset where it begins. If several groups fit,
-//! the connection belongs to none, and what it gets counts as possibly delivered to each.
+//! the connection belongs to none, and what it gets counts as possibly delivered to each. Most
+//! clients have a default id, so a group is not expected once its consumer has gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,7 +17,7 @@ use highwater_records::scan::scan;
 use highwater_types::error_code::ErrorCode;
 
 use super::exchange::{Commit, Exchange, Partition};
-use super::progress::{Gap, Progress, Protection, Run, ShareState};
+use super::progress::{Gap, Presence, Progress, Protection, Run, ShareState};
 use super::ranges::Ranges;
 use super::writes::Writes;
 use crate::message::Struct;
@@ -25,6 +26,10 @@ use crate::message::Struct;
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     group: Option<Arc<str>>,
+    /// Nobody gets its responses any more.
+    pub(crate) is_closed: bool,
+    /// Shows others whether the connection still exists.
+    lifetime: Arc<()>,
     /// Where each partition goes on. An incremental fetch leaves out those that have not moved.
     positions: BTreeMap<Partition, i64>,
     /// The offsets that have only met errors so far. An incremental fetch does not repeat them.
@@ -45,6 +50,8 @@ impl Reader {
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     pub(super) partitions: BTreeMap<Partition, PartitionReads>,
+    /// The groups that have had members.
+    pub(super) presence: BTreeMap<Arc<str>, Presence>,
     /// The client ids with a connection that fits several groups.
     pub(super) shared_client_ids: BTreeSet<Arc<str>>,
 }
@@ -69,7 +76,20 @@ impl Reads {
         progress.commit(commit.offset, commit.at);
     }
 
-    pub(super) fn offsets_fetched(&mut self, exchange: &Exchange, writes: &Writes) {
+    pub(super) fn member_seen(&mut self, exchange: &Exchange) {
+        let request = &exchange.request.root;
+        let is_leaving = exchange.call.api().name == "LeaveGroup"
+            || request.number("member_epoch").is_some_and(|epoch| epoch < 0);
+        let presence = if is_leaving { Presence::Left } else { Presence::Joined };
+        self.presence.extend(request.text("group_id").map(|group| (group.into(), presence)));
+    }
+
+    pub(super) fn offsets_fetched(
+        &mut self,
+        exchange: &Exchange,
+        reader: &Reader,
+        writes: &Writes,
+    ) {
         let Some(response) = &exchange.response else { return };
         let time = (exchange.now(), protected_pause_ms(exchange));
         // From version 8 on, a request has several groups.
@@ -85,6 +105,7 @@ impl Reads {
                     let written = writes.acknowledged(&partition).end();
                     let progress = self.progress(partition, &group);
                     progress.clients.insert(Arc::clone(exchange.call.client_id()));
+                    progress.asker = Arc::downgrade(&reader.lifetime);
                     progress.offset_fetched(committed, time, written);
                 }
             }
@@ -113,6 +134,11 @@ impl Reads {
         }
         for (partition, response) in answered {
             if response.number("error_code") == Some(ErrorCode::OffsetOutOfRange.number().into()) {
+                // The group is expected at this offset, and not where the client goes on.
+                if let (None, Some(&offset)) = (&reader.group, reader.unserved.get(&partition)) {
+                    let run = Run { offset, ..Run::default() };
+                    reader.group = self.find_group(client_id, &partition, run);
+                }
                 reader.out_of_range.insert(partition);
             } else if let Some(position) = reader.positions.get_mut(&partition)
                 && let Some(end) = end_of_records(response)
@@ -148,12 +174,17 @@ impl Reads {
 
     fn find_group(&mut self, client: &Arc<str>, at: &Partition, run: Run) -> Option<Arc<str>> {
         let groups = &self.partitions.get(at)?.groups;
-        let best = groups.values().filter_map(|progress| progress.fit(client, run)).max()?;
-        let mut fitting = groups.iter().filter(|(_, group)| group.fit(client, run) == Some(best));
-        let (group, _) = fitting.next()?;
-        if fitting.next().is_some() {
+        let fits = Vec::from_iter(groups.iter().filter_map(|(group, progress)| {
+            let presence = self.presence.get(group).copied().unwrap_or_default();
+            Some((progress.fit(client, run, presence)?, group))
+        }));
+        let &(best, group) = fits.iter().max()?;
+        if fits.iter().any(|&(fit, other)| fit == best && other != group) {
             self.shared_client_ids.insert(Arc::clone(client));
             return None;
+        }
+        if let Some(presence @ Presence::Left) = self.presence.get_mut(group) {
+            *presence = Presence::Unknown;
         }
         Some(Arc::clone(group))
     }
@@ -207,6 +238,7 @@ impl Reads {
 
     pub(super) fn bytes(&self) -> usize {
         let mut bytes = self.partitions.len() * 2 * size_of::<(Partition, PartitionReads)>();
+        bytes += self.presence.keys().map(|id| id.len() + 4 * size_of_val(id)).sum::<usize>();
         for reads in self.partitions.values() {
             for (id, progress) in &reads.groups {
                 bytes += id.len() + progress.bytes();
@@ -221,24 +253,27 @@ impl Reads {
 }
 
 impl PartitionReads {
-    /// The acknowledged records in `gap` that no connection of the group can have got.
+    /// The acknowledged records in a gap that no connection of the group can have got.
     pub(super) fn undelivered(
         &self,
         progress: &Progress,
-        gap: Range<i64>,
+        (offsets, gap): &(Range<i64>, Gap),
         acknowledged: &Ranges,
+        shared_client_ids: &BTreeSet<Arc<str>>,
     ) -> Vec<Range<i64>> {
-        let is_known = progress.position.is_some();
-        // If no connection is known to be the group's, one may have been taken for another group's.
-        // A consumer that seeks, and commits through a producer, does not even show its client id.
+        // An unrecognized connection of the group would look like a commit or a seek.
+        let may_be_read = matches!(gap, Gap::Commit | Gap::Seek);
         let possible = self.clients.iter().filter_map(|(id, client)| {
-            match (progress.clients.contains(id), is_known) {
-                (true, false) => Some(&client.all),
-                (true, true) | (false, false) => Some(&client.without_group),
-                (false, true) => None,
+            match (progress.clients.contains(id), progress.position) {
+                // No connection is known to be the group's, so one may be taken for another's.
+                (true, None) => Some(&client.all),
+                (true, Some(_)) if shared_client_ids.contains(id) => Some(&client.without_group),
+                // A consumer that seeks, and commits through a producer, does not show its id.
+                (true, Some(_)) | (false, None) => may_be_read.then_some(&client.without_group),
+                (false, Some(_)) => None,
             }
         });
-        let mut missing = Vec::from_iter(acknowledged.within(gap));
+        let mut missing = Vec::from_iter(acknowledged.within(offsets.clone()));
         for delivered in possible.chain([&progress.delivered]) {
             missing = missing.into_iter().flat_map(|part| delivered.missing(part)).collect();
         }

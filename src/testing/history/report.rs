@@ -1,6 +1,6 @@
 //! What a broker can tell about lost and repeated records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::exchange::Partition;
 use super::progress::{Gap, Progress, Protection, Repeat};
-use super::reads::{PartitionReads, Reads};
+use super::reads::Reads;
 use super::writes::Writes;
 use crate::faults::ChaosReport;
 
@@ -79,6 +79,8 @@ pub enum FindingKind {
     SavedByDefault,
     /// The fetches of groups with the same client id could not be told apart.
     SharedClientId,
+    /// A group has members, but they have not asked for its offsets, so their fetches are unknown.
+    UnfollowedGroup,
     /// The run was too large to be followed to its end.
     Incomplete,
 }
@@ -116,8 +118,12 @@ impl Report {
 
     pub(super) fn of(writes: &Writes, reads: &Reads) -> Self {
         let mut totals = BTreeMap::<_, Totals>::new();
-        for (partition, reads) in &reads.partitions {
-            for (group, progress) in &reads.groups {
+        let mut unfollowed = BTreeSet::from_iter(reads.presence.keys());
+        for (partition, partition_reads) in &reads.partitions {
+            for (group, progress) in &partition_reads.groups {
+                if progress.position.is_some() || progress.start.is_some() {
+                    unfollowed.remove(group);
+                }
                 let key = (group, &partition.topic, partition.topic_id);
                 totals.entry(key).or_default().add(partition, reads, progress, writes);
             }
@@ -139,6 +145,13 @@ impl Report {
                  their deliveries, repeats and skips are not counted; give each its own client.id"
             );
             report.findings.push(Finding::new(FindingKind::SharedClientId, 0, message));
+        }
+        for group in unfollowed {
+            let message = format!(
+                "the group {group:?} has joined, but has not asked for its offsets, so what it \
+                 has read or skipped is not known"
+            );
+            report.findings.push(Finding::new(FindingKind::UnfollowedGroup, 0, message));
         }
         report
     }
@@ -205,14 +218,16 @@ impl<'a> Totals<'a> {
     fn add(
         &mut self,
         partition: &'a Partition,
-        reads: &PartitionReads,
+        reads: &Reads,
         progress: &Progress,
         writes: &Writes,
     ) {
         let acknowledged = writes.acknowledged(partition);
         self.delivered += progress.delivered.count_shared(acknowledged);
-        for (offsets, gap) in &progress.gaps {
-            for missing in reads.undelivered(progress, offsets.clone(), acknowledged) {
+        let partition_reads = &reads.partitions[partition];
+        for passed @ (_, gap) in &progress.gaps {
+            let shared = &reads.shared_client_ids;
+            for missing in partition_reads.undelivered(progress, passed, acknowledged, shared) {
                 let count = missing.end.abs_diff(missing.start);
                 self.gaps.entry(*gap).or_insert((0, partition, missing)).0 += count;
             }

@@ -21,7 +21,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, Producer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use super::{TIMEOUT, config, coordinator, producer, send, with_orders};
+use super::{TIMEOUT, config, consumer, coordinator, producer, send, with_orders};
 use crate::support::group_requests::{commit_request, offset_of, text};
 use crate::support::raw::Connection;
 use crate::support::share::{self, ShareMember};
@@ -211,6 +211,67 @@ fn a_group_without_offsets_does_not_take_the_connection_of_one_that_seeks() {
     }
     second.commit(3);
     assert_eq!(broker.report().lost(), 0, "{}", broker.report());
+}
+
+/// Reads `count` records as a consumer that is not in a group, with librdkafka's default id.
+fn peek(cluster: &TestCluster, offset: i64, count: usize) {
+    let consumer = consumer(cluster.bootstrap_servers());
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition_offset("orders", 0, Offset::Offset(offset)).unwrap();
+    consumer.assign(&partitions).unwrap();
+    assert_eq!(consumer.iter().filter_map(Result::ok).take(count).count(), count);
+}
+
+/// Joins, reads `count` records, commits them and leaves.
+fn read_and_leave(cluster: &TestCluster, group: &str, count: usize) {
+    let consumer = subscriber(cluster, group, "earliest");
+    let last = consumer.iter().filter_map(Result::ok).nth(count - 1).unwrap();
+    consumer.commit_message(&last, CommitMode::Sync).unwrap();
+}
+
+#[test]
+fn nobody_else_reads_on_behalf_of_a_group_that_has_left() {
+    type Other = fn(&TestCluster);
+    let others: [Other; 4] = [
+        |_| {},
+        |cluster| peek(cluster, 0, 5),
+        |cluster| peek(cluster, 2, 3),
+        |cluster| read_and_leave(cluster, "other", 5),
+    ];
+    for (case, other) in others.into_iter().enumerate() {
+        let broker = with_orders();
+        write(&broker, 2);
+        read_and_leave(&broker, "g", 2);
+        write(&broker, 3);
+        other(&broker);
+        broker.advance_clock(Duration::from_hours(8 * 24));
+        write(&broker, 1);
+        read_and_leave(&broker, "g", 1);
+        assert_eq!(counts(&broker.report(), "g"), [3, 0, 3, 0], "{case}: {}", broker.report());
+    }
+}
+
+#[test]
+fn a_lookup_of_the_lag_and_a_peek_at_the_end_are_no_seek() {
+    let broker = with_orders();
+    write(&broker, 1);
+    read_and_leave(&broker, "g", 1);
+    write(&broker, 3);
+    let monitor: BaseConsumer =
+        config(broker.bootstrap_servers()).set("group.id", "g").create().unwrap();
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition("orders", 0);
+    monitor.committed_offsets(partitions, TIMEOUT).unwrap();
+    peek(&broker, 3, 1);
+    assert_eq!(counts(&broker.report(), "g"), [1, 0, 0, 0], "{}", broker.report());
+}
+
+#[test]
+fn a_group_that_never_asks_for_its_offsets_is_named() {
+    let broker = with_orders();
+    let join = kafka_protocol::messages::ConsumerGroupHeartbeatRequest::default();
+    Reader::new(&broker, "g").connection.call(1, &join.with_group_id(text("g").into())).unwrap();
+    assert_eq!(findings(&broker), [(FindingKind::UnfollowedGroup, 0)]);
 }
 
 #[test]
