@@ -5,9 +5,9 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::connect::{self, ConnectionArguments, RequestArguments};
+use highwater_cli_base::output::format_size;
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_cli_base::output::{OutputArguments, format_size};
 use highwater_kafka_client::{Client, LogDirDescription, PlacedPartition, Route, Topics};
 use serde_json::{Value, json};
 
@@ -57,9 +57,7 @@ struct View {
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -103,14 +101,14 @@ impl View {
         json: impl Fn(i32, &LogDirDescription) -> Vec<Value>,
         text: impl Fn(&[LogDirDescription], &mut dyn Write) -> io::Result<()>,
     ) -> Result<(), CommandError> {
-        let mut cluster = self.address.cluster().await?;
+        let mut cluster = self.request.address.cluster().await?;
         let brokers = match self.node {
             Some(id) => vec![(id, cluster.on(Route::Broker(id), Client::describe_log_dirs).await?)],
             None => cluster.describe_log_dirs().await?,
         };
         let all = brokers.iter().flat_map(|(node, all)| all.iter().map(|one| (*node, one)));
         let json = || all.flat_map(|(node, directory)| json(node, directory)).collect();
-        Ok(self.output.write(out, json, |out| {
+        Ok(self.request.output.write(out, json, |out| {
             brokers.iter().try_for_each(|(node, directories)| {
                 if brokers.len() > 1 {
                     writeln!(out, "broker {node}")?;

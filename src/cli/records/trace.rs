@@ -8,9 +8,8 @@ use std::sync::Arc;
 use clap::Args;
 use highwater_broker::SHARE_GROUP_STATE;
 use highwater_broker::redrive::{Cause, Letter, Location, is_redriven};
-use highwater_cli_base::connect::{self, ConnectionArguments};
+use highwater_cli_base::connect::{self, RequestArguments};
 use highwater_cli_base::datetime::format_timestamp;
-use highwater_cli_base::output::OutputArguments;
 use highwater_cli_base::output::progress::note;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_cli_base::{CommandError, failed};
@@ -38,9 +37,7 @@ pub struct TraceArguments {
     #[arg(value_parser = clap::value_parser!(i64).range(0..))]
     offset: i64,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 struct Trace {
@@ -54,12 +51,12 @@ struct Trace {
 pub fn run(arguments: &TraceArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     connect::run(async {
         let trace = trace(arguments).await?;
-        Ok(arguments.output.write(out, || trace.to_json(), |out| trace.write(out))?)
+        Ok(arguments.request.output.write(out, || trace.to_json(), |out| trace.write(out))?)
     })
 }
 
 async fn trace(arguments: &TraceArguments) -> Result<Trace, CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let topic = arguments.topic.as_str();
     let described = cluster.describe(Topics::Named(&[topic])).await?;
     select_partitions(&described, topic, &[arguments.partition])?;

@@ -8,9 +8,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::{ConnectionArguments, RequestArguments};
+use highwater_cli_base::output::format_count;
 use highwater_cli_base::output::table::{Table, optional};
-use highwater_cli_base::output::{OutputArguments, format_count};
 use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{
@@ -24,19 +24,11 @@ use serde_json::{Value, json};
 /// A broker that hangs must not keep the operator from seeing the others.
 const STORE_REQUESTS_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Args)]
-pub struct StatusArguments {
-    #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
-}
-
 pub(super) async fn status(
-    arguments: &StatusArguments,
+    request: &RequestArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = request.address.cluster().await?;
     let brokers = cluster.registered_brokers().await?;
     let described = cluster.describe(Topics::All).await?;
     let version = cluster.feature_level(Route::Any, FEATURE).await?;
@@ -62,7 +54,7 @@ pub(super) async fn status(
         }
         Ok(())
     };
-    Ok(arguments.output.write(out, || rows.iter().map(Row::json).collect(), write_text)?)
+    Ok(request.output.write(out, || rows.iter().map(Row::json).collect(), write_text)?)
 }
 
 async fn store_requests(cluster: &mut Cluster, broker: i32) -> Option<[u64; 4]> {

@@ -44,7 +44,7 @@ are an average over the last five to ten minutes; they need the right to describ
 
 Example:
   highwater cluster status --broker broker-1:9092")]
-    Status(brokers::StatusArguments),
+    Status(connect::RequestArguments),
     /// Even out the partitions that the brokers lead
     #[command(after_help = "\
 Makes the fewest moves after which the running brokers lead equally many partitions of each topic, \

@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::{Table, optional, printable};
-use highwater_cli_base::output::{
-    OutputArguments, format_duration, format_partitions, partitions_json, write_json,
-};
+use highwater_cli_base::output::{format_duration, format_partitions, partitions_json, write_json};
 use highwater_kafka_client::{Cluster, Coordinated, GroupDescription, GroupMember, PartitionKey};
 use highwater_types::Offset;
 use serde_json::{Value, json};
@@ -25,9 +23,7 @@ pub struct DescribeArguments {
     #[command(flatten)]
     what: View,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -59,9 +55,9 @@ pub(super) async fn describe(
     arguments: &DescribeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let described = describe_unless_shared(&mut cluster, &arguments.group, "describe").await??;
-    if arguments.output.is_json() {
+    if arguments.request.output.is_json() {
         let group = &described.group;
         let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
         let lags = partition_lags(&mut cluster, group).await?;

@@ -5,8 +5,7 @@ use std::io::Write;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::ConnectionArguments;
-use highwater_cli_base::output::OutputArguments;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::{Table, optional};
 use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_kafka::ErrorCode;
@@ -36,9 +35,7 @@ pub struct ListArguments {
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 struct Row {
@@ -54,7 +51,7 @@ pub(super) async fn list(
     arguments: &ListArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     // Both spellings are accepted; Kafka's state names have no hyphen.
     let states: Vec<String> = arguments.state.iter().map(|state| state.replace('-', "")).collect();
     let listed = cluster.list_groups(&states, &arguments.types).await;
@@ -92,7 +89,7 @@ pub(super) async fn list(
         let ListedGroup { group, state, group_type, .. } = &row.listed;
         table.push([group, &group_type.to_lowercase(), state, &optional(row.members), &lag(row)]);
     }
-    Ok(arguments.output.write_list(out, &rows, json, &table)?)
+    Ok(arguments.request.output.write_list(out, &rows, json, &table)?)
 }
 
 async fn describe_row(

@@ -5,9 +5,9 @@ use std::io::{self, Write};
 
 use clap::Args;
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::RequestArguments;
+use highwater_cli_base::output::partitions_json;
 use highwater_cli_base::output::table::{Table, optional, printable};
-use highwater_cli_base::output::{OutputArguments, partitions_json};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{PartitionKey, ShareGroupDescription, ShareGroupMember, ShareOffset};
 use highwater_types::Offset;
@@ -17,14 +17,6 @@ use serde_json::{Value, json};
 use crate::group::describe::{assignment, member_count};
 use crate::group::lag::{self, LogOffsets, share_offsets};
 
-#[derive(Debug, Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
-}
-
 struct Row {
     group: ShareGroupDescription,
     topics: Vec<String>,
@@ -32,10 +24,10 @@ struct Row {
 }
 
 pub(super) async fn list(
-    arguments: &ListArguments,
+    request: &RequestArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = request.address.cluster().await?;
     let mut rows = Vec::new();
     for listed in cluster.list_groups(&[], &["share".to_owned()]).await? {
         let group = match cluster.describe_share_group(&listed.group).await {
@@ -53,7 +45,7 @@ pub(super) async fn list(
     for Row { group, topics, lag } in &rows {
         table.push([&group.group, &group.state, &group.members.len(), lag, &topics.join(",")]);
     }
-    Ok(arguments.output.write_list(out, &rows, row_json, &table)?)
+    Ok(request.output.write_list(out, &rows, row_json, &table)?)
 }
 
 fn row_json(Row { group, topics, lag }: &Row) -> Value {
@@ -75,9 +67,7 @@ pub struct DescribeArguments {
     #[arg(long)]
     members: bool,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 /// Everything that is known about a group.
@@ -91,7 +81,7 @@ pub(super) async fn describe(
     arguments: &DescribeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let group = cluster.describe_share_group(&arguments.group).await?;
     highwater_cli_records::dlq::warn_if_topic_is_missing(&mut cluster, &arguments.group).await;
     let offsets = lag::share_offsets(&mut cluster, &arguments.group).await?;
@@ -103,7 +93,7 @@ pub(super) async fn describe(
         writeln!(out, "{}  share  {state}  {}", printable(group), member_count(members.len()))?;
         if arguments.members { all.write_members(out) } else { all.write_offsets(out) }
     };
-    Ok(arguments.output.write(out, || all.json(), text)?)
+    Ok(arguments.request.output.write(out, || all.json(), text)?)
 }
 
 impl Description {

@@ -27,7 +27,7 @@ use super::group::reset::{self, ResetArguments};
 pub enum QueueCommand {
     /// List share groups with their member count and total lag
     #[command(after_help = "Example:\n  highwater queue list")]
-    List(describe::ListArguments),
+    List(connect::RequestArguments),
     /// Show the start offsets, lag or members of a share group
     #[command(after_help = "\
 Examples:

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::Args;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::output::table::{Table, printable};
 use highwater_cli_base::output::{OutputArguments, format_count, format_size, joined};
 use highwater_cli_base::{CommandError, failed, whole_name_pattern};
@@ -27,9 +27,7 @@ pub struct ListArguments {
     #[arg(long)]
     sizes: bool,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 #[derive(Debug, Args)]
@@ -38,9 +36,7 @@ pub struct DescribeArguments {
     #[arg(required = true)]
     names: Vec<String>,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 /// A topic with the offsets of those partitions that have a leader.
@@ -54,7 +50,7 @@ pub(super) async fn list(
     arguments: &ListArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let mut topics = cluster.describe(Topics::All).await?.topics;
     topics.retain(|topic| arguments.internal || !topic.internal);
     if let Some(pattern) = &arguments.pattern {
@@ -62,14 +58,14 @@ pub(super) async fn list(
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     if arguments.sizes {
-        return list_sizes(&mut cluster, &topics, arguments.output, out).await;
+        return list_sizes(&mut cluster, &topics, arguments.request.output, out).await;
     }
     let text = |out: &mut dyn Write| {
         let width = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0);
         let mut topics = topics.iter();
         topics.try_for_each(|topic| writeln!(out, "{:width$}  {}", topic.name, partitions(topic)))
     };
-    Ok(arguments.output.write(out, || topics.iter().map(summary).collect(), text)?)
+    Ok(arguments.request.output.write(out, || topics.iter().map(summary).collect(), text)?)
 }
 
 async fn list_sizes(
@@ -110,14 +106,15 @@ pub(super) async fn describe(
     arguments: &DescribeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
     let mut topics = Vec::new();
     for topic in cluster.describe(Topics::Named(&names)).await?.topics {
         topics.push(TopicOffsets::request(&mut cluster, topic).await?);
     }
     let json = || topics.iter().map(TopicOffsets::json).collect();
-    Ok(arguments.output.write(out, json, |out| topics.iter().try_for_each(|one| one.write(out)))?)
+    let text = |out: &mut dyn Write| topics.iter().try_for_each(|one| one.write(out));
+    Ok(arguments.request.output.write(out, json, text)?)
 }
 
 impl TopicOffsets {

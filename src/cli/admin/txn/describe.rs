@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::datetime::{self, elapsed, format_timestamp};
 use highwater_cli_base::output::table::{Table, printable};
-use highwater_cli_base::output::{
-    OutputArguments, format_duration, format_partitions, partitions_json,
-};
+use highwater_cli_base::output::{format_duration, format_partitions, partitions_json};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{ListedTransaction, TransactionDescription, TransactionFilter};
 use highwater_types::{ProducerId, Timestamp};
@@ -48,9 +46,7 @@ pub struct ListArguments {
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 /// Parses either spelling of a state into its Kafka name.
@@ -69,7 +65,7 @@ pub(super) async fn list(
     arguments: ListArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     // The broker treats a transactional id without a transaction as having started one at the Unix
     // epoch.
@@ -88,7 +84,7 @@ pub(super) async fn list(
     for one in &listed {
         table.push([&one.id, &one.producer, &one.state]);
     }
-    Ok(arguments.output.write_list(out, &listed, listed_json, &table)?)
+    Ok(arguments.request.output.write_list(out, &listed, listed_json, &table)?)
 }
 
 fn listed_json(listed: &ListedTransaction) -> Value {
@@ -105,25 +101,23 @@ pub struct DescribeArguments {
     #[arg(required = true, value_name = "TRANSACTIONAL-ID")]
     ids: Vec<String>,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 pub(super) async fn describe(
     arguments: &DescribeArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let mut documents = Vec::new();
     for id in &arguments.ids {
         let described = cluster.describe_transaction(id).await?;
-        match arguments.output.is_json() {
+        match arguments.request.output.is_json() {
             true => documents.push(json(&described)),
             false => show(&described, SystemClock::default().wall(), out)?,
         }
     }
-    Ok(arguments.output.write(out, || documents.into(), |_| Ok(()))?)
+    Ok(arguments.request.output.write(out, || documents.into(), |_| Ok(()))?)
 }
 
 fn json(described: &TransactionDescription) -> Value {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_cli_base::CommandError;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::RequestArguments;
 use highwater_cli_base::datetime::{elapsed, parse_duration};
+use highwater_cli_base::output::format_duration;
 use highwater_cli_base::output::table::Table;
-use highwater_cli_base::output::{OutputArguments, format_duration};
 use highwater_config::mirror::is_read_only;
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka::ErrorCode;
@@ -36,9 +36,7 @@ pub struct HangingArguments {
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = parse_idle_time)]
     max_transaction_timeout: Duration,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +62,7 @@ pub(super) async fn find(
     arguments: &HangingArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let now = SystemClock::default().wall();
     let limit = arguments.max_transaction_timeout;
     let mut open = open_for_longer(&mut cluster, arguments, now, limit).await?;
@@ -93,7 +91,7 @@ pub(super) async fn find(
             &format!("{} ago", format_duration(elapsed(active.last_timestamp, now))),
         ]);
     }
-    Ok(arguments.output.write_list(out, &open, json, &table)?)
+    Ok(arguments.request.output.write_list(out, &open, json, &table)?)
 }
 
 fn json(open: &OpenTransaction) -> Value {

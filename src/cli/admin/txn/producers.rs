@@ -4,10 +4,10 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_cli_base::connect::ConnectionArguments;
+use highwater_cli_base::connect::{ConnectionArguments, RequestArguments};
 use highwater_cli_base::datetime::elapsed;
+use highwater_cli_base::output::format_duration;
 use highwater_cli_base::output::table::{Table, optional};
-use highwater_cli_base::output::{OutputArguments, format_duration};
 use highwater_cli_base::{CommandError, failed};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{ActiveProducer, Cluster};
@@ -24,16 +24,14 @@ pub struct ProducersArguments {
     #[command(flatten)]
     partition: PartitionArguments,
     #[command(flatten)]
-    output: OutputArguments,
-    #[command(flatten)]
-    address: ConnectionArguments,
+    request: RequestArguments,
 }
 
 pub(super) async fn list(
     arguments: &ProducersArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
+    let mut cluster = arguments.request.address.cluster().await?;
     let PartitionArguments { topic, partition } = &arguments.partition;
     let producers = cluster.describe_producers(topic, *partition).await?;
     let now = SystemClock::default().wall();
@@ -58,7 +56,7 @@ pub(super) async fn list(
             &optional(active.transaction_start),
         ]);
     }
-    Ok(arguments.output.write_list(out, &producers, json, &table)?)
+    Ok(arguments.request.output.write_list(out, &producers, json, &table)?)
 }
 
 pub(super) fn json(active: &ActiveProducer) -> Value {
