@@ -133,10 +133,8 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
             "totalBytes": directory.total_bytes,
         })]
     };
-    arguments
-        .view
-        .show(out, json, |directories, out| write_directories(arguments, directories, out))
-        .await
+    let view = &arguments.view;
+    view.show(out, json, |directories, out| write_directories(arguments, directories, out)).await
 }
 
 fn write_directories(
@@ -166,7 +164,7 @@ fn write_directories(
 }
 
 async fn describe(arguments: &DescribeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let topics = &arguments.topics;
+    let DescribeArguments { topics, view } = arguments;
     let is_selected =
         |partition: &PlacedPartition| topics.is_empty() || topics.contains(&partition.topic);
     let json = |node, directory: &LogDirDescription| {
@@ -183,10 +181,7 @@ async fn describe(arguments: &DescribeArguments, out: &mut dyn Write) -> Result<
         };
         directory.partitions.iter().filter(|partition| is_selected(partition)).map(json).collect()
     };
-    arguments
-        .view
-        .show(out, json, |directories, out| write_partitions(directories, is_selected, out))
-        .await
+    view.show(out, json, |directories, out| write_partitions(directories, is_selected, out)).await
 }
 
 fn write_partitions(

@@ -91,11 +91,8 @@ pub fn run(command: &QuotaCommand, out: &mut dyn Write) -> Result<(), CommandErr
             QuotaCommand::Delete(arguments) => (delete(arguments).await?, &arguments.request),
             QuotaCommand::Explain(arguments) => return explain(arguments, out).await,
         };
-        Ok(request.output.write(
-            out,
-            || quotas.iter().map(quota_json).collect(),
-            |out| write_table(out, &quotas),
-        )?)
+        let json = || quotas.iter().map(quota_json).collect();
+        Ok(request.output.write(out, json, |out| write_table(out, &quotas))?)
     })
 }
 

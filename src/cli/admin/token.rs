@@ -235,9 +235,8 @@ fn write_expiry(
     id: &str,
     expiry: Timestamp,
 ) -> io::Result<()> {
-    output.write(
-        out,
-        || json!({ "tokenId": id, "expiryTimestamp": expiry.get() }),
-        |out| writeln!(out, "token {} is valid until {}", printable(id), format_timestamp(expiry)),
-    )
+    let json = || json!({ "tokenId": id, "expiryTimestamp": expiry.get() });
+    output.write(out, json, |out| {
+        writeln!(out, "token {} is valid until {}", printable(id), format_timestamp(expiry))
+    })
 }

@@ -183,12 +183,8 @@ impl PasswordArguments {
         let change = |mechanism| {
             let iterations = self.iterations.or(default(mechanism));
             let iterations = iterations.unwrap_or(SaltedPassword::DEFAULT_ITERATIONS);
-            CredentialChange::Set(SaltedPassword::new(
-                mechanism,
-                password,
-                iterations,
-                &SystemRandom,
-            ))
+            let salted = SaltedPassword::new(mechanism, password, iterations, &SystemRandom);
+            CredentialChange::Set(salted)
         };
         ScramMechanism::ALL.into_iter().filter(is_selected).map(change).collect()
     }

@@ -101,11 +101,10 @@ impl RecordArguments {
         };
         let selection =
             self.offset.map_or(selection, |offset| ScheduleSelection::At(Offset::new(offset)));
+        let id = self.id.as_deref();
         let mut records = Vec::new();
         for partition in select_partitions(&described, topic, &self.partitions)? {
-            records.extend(
-                scheduled_records(cluster, topic, partition, selection, self.id.as_deref()).await?,
-            );
+            records.extend(scheduled_records(cluster, topic, partition, selection, id).await?);
         }
         for record in records.iter_mut().filter(|record| record.target.is_none()) {
             record.target = settings.target.as_ref().map(ToString::to_string);

@@ -66,9 +66,8 @@ async fn trace(arguments: &TraceArguments) -> Result<Trace, CommandError> {
     let record = read(&mut cluster, &at).await?;
     let schedule = match schedule_settings(&mut cluster, topic).await? {
         Some(_) => {
-            scheduled_records(&mut cluster, topic, partition, ScheduleSelection::At(offset), None)
-                .await?
-                .pop()
+            let selection = ScheduleSelection::At(offset);
+            scheduled_records(&mut cluster, topic, partition, selection, None).await?.pop()
         }
         None => None,
     };
@@ -212,9 +211,8 @@ async fn in_share_group(
     stored: Option<Option<StateBatch>>,
 ) -> Result<Option<InGroup>, CommandError> {
     let mut offsets = cluster.share_offsets(&group).await?.into_iter();
-    let Some(position) = offsets
-        .find(|position| position.partition.0 == at.topic && position.partition.1 == at.partition)
-    else {
+    let partition = (at.topic.clone(), at.partition);
+    let Some(position) = offsets.find(|position| position.partition == partition) else {
         return Ok(None);
     };
     let is_finished = at.offset < position.start_offset.unwrap_or(Offset::ZERO);

@@ -114,11 +114,8 @@ fn check_complete(
     settings: &BrokerSettings,
 ) -> Result<String, CommandError> {
     let directories = preflight.directories();
-    let is_usable = |path| {
-        directories
-            .iter()
-            .any(|directory| directory.path() == path && directory.cluster_id().is_some())
-    };
+    let is_usable =
+        |path| directories.iter().any(|found| found.path() == path && found.cluster_id().is_some());
     if let Some(path) = settings.log_dirs.iter().find(|path| !is_usable(*path)) {
         let path = path.display();
         return Err(failed(format_args!(

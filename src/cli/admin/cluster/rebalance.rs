@@ -35,10 +35,8 @@ pub(super) async fn run(
     let mut cluster = arguments.address.cluster().await?;
     // While a partition moves, its old leader is listed as a further replica.
     let described = settled(&mut cluster).await?;
-    let displaced = described
-        .partitions()
-        .filter(|partition| !has_live_preferred(&described, partition))
-        .count();
+    let all = described.partitions();
+    let displaced = all.filter(|partition| !has_live_preferred(&described, partition)).count();
     if displaced > 0 {
         let displaced = format_count(displaced as u64, "partition");
         let remedy = "if it is gone for good, run `highwater cluster unregister`";

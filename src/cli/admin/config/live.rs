@@ -238,8 +238,7 @@ fn row(entry: &ConfigEntry) -> [String; 3] {
 }
 
 fn json(entry: &ConfigEntry) -> Value {
-    let synonyms = entry.synonyms.iter();
-    let synonyms = synonyms.map(
+    let synonyms = entry.synonyms.iter().map(
         |(name, value, source)| json!({ "name": name, "value": value, "source": source.name() }),
     );
     json!({

@@ -121,12 +121,10 @@ pub async fn log_offsets(
         partitions.dedup();
         let first = offsets(cluster, topic, &partitions, OffsetAt::Earliest).await?;
         let end = offsets(cluster, topic, &partitions, OffsetAt::Latest).await?;
-        for (partition, first) in first {
-            if let Some(end) = end.get(&partition) {
-                all.insert(
-                    (topic.to_owned(), partition),
-                    LogOffsets { log_start_offset: first, high_watermark: *end },
-                );
+        for (partition, log_start_offset) in first {
+            if let Some(&high_watermark) = end.get(&partition) {
+                let log = LogOffsets { log_start_offset, high_watermark };
+                all.insert((topic.to_owned(), partition), log);
             }
         }
     }

@@ -97,10 +97,8 @@ pub(super) fn extend_json(group: &DescribedGroup, described: &mut Value) {
 }
 
 fn extend_member_json(member: &DescribedMember, described: &mut Value) {
-    let endpoint = member
-        .user_endpoint
-        .as_ref()
-        .map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
+    let endpoint = member.user_endpoint.as_ref();
+    let endpoint = endpoint.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
     described["processId"] = json!(member.process_id);
     described["endpoint"] = json!(endpoint);
     described["activeTasks"] = json!(task_ids(&member.assignment.active));

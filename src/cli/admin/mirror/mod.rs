@@ -198,10 +198,10 @@ fn write_state(response: &MirrorResponse, out: &mut dyn Write) -> io::Result<()>
     let mut table = Table::new(heading);
     for row in &response.partitions {
         // An error of the whole mirror stands once, below the table.
-        let error = row
-            .error
-            .as_ref()
-            .map(|error| if response.errors.contains(error) { "see below" } else { error });
+        let error = match &row.error {
+            Some(error) if response.errors.contains(error) => Some("see below"),
+            error => error.as_deref(),
+        };
         table.push([
             &row.topic,
             &row.partition,

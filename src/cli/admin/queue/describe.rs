@@ -153,10 +153,8 @@ impl Description {
     }
 
     fn members_of(&self, partition: &PartitionKey) -> impl Iterator<Item = &ShareGroupMember> {
-        self.group
-            .members
-            .iter()
-            .filter(move |member| member.assignment.binary_search(partition).is_ok())
+        let members = self.group.members.iter();
+        members.filter(move |member| member.assignment.binary_search(partition).is_ok())
     }
 }
 

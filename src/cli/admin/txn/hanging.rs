@@ -124,12 +124,8 @@ async fn open_for_longer(
             if let Some(start_offset) = active.transaction_start
                 && elapsed(active.last_timestamp, now) > limit
             {
-                found.push(OpenTransaction {
-                    topic: topic.clone(),
-                    partition,
-                    start_offset,
-                    active,
-                });
+                let topic = topic.clone();
+                found.push(OpenTransaction { topic, partition, start_offset, active });
             }
         }
     }

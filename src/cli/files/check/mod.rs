@@ -300,9 +300,8 @@ async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
     report.two_phase_transactions.sort_unstable();
     let failed = [("groups", lags.shards_failed), ("transactions", open.shards_failed)];
     for (what, shards) in failed.into_iter().filter(|(_, shards)| *shards > 0) {
-        report
-            .failures
-            .push(format!("{shards} coordinator partitions for {what} cannot be loaded"));
+        let failure = format!("{shards} coordinator partitions for {what} cannot be loaded");
+        report.failures.push(failure);
     }
 }
 

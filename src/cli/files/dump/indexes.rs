@@ -135,14 +135,11 @@ impl SegmentCursor {
 /// The path of the `.log` file for an index, keeping a suffix such as `.swap` or `.deleted`.
 fn log_path(index: &Path) -> PathBuf {
     let name = index.file_name().unwrap_or_default().to_string_lossy();
-    let log = ["timeindex", "txnindex", "index"]
-        .iter()
-        .find_map(|kind| {
-            let (stem, suffix) = name.split_once(&format!(".{kind}"))?;
-            Some(format!("{stem}.log{suffix}"))
-        })
-        .unwrap_or_default();
-    index.with_file_name(log)
+    let log = ["timeindex", "txnindex", "index"].iter().find_map(|kind| {
+        let (stem, suffix) = name.split_once(&format!(".{kind}"))?;
+        Some(format!("{stem}.log{suffix}"))
+    });
+    index.with_file_name(log.unwrap_or_default())
 }
 
 /// Reports the zeros that Kafka preallocates after the entries of an active segment's index.

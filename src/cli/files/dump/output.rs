@@ -49,9 +49,8 @@ impl<'a> Output<'a> {
 
     pub fn end_file(&mut self) -> io::Result<()> {
         let more @ 1.. = self.file_problems.saturating_sub(LISTED_MAX) else { return Ok(()) };
-        self.write(
-            &Entry::new("problem").with("text", format!("and {more} more problems in this file")),
-        )
+        let text = format!("and {more} more problems in this file");
+        self.write(&Entry::new("problem").with("text", text))
     }
 
     /// Writes the header line of the current file. With `--verify` it is deferred until the first

@@ -212,12 +212,8 @@ impl Window {
     /// Covers the file up to its current length, or up to `limit` bytes if that is less.
     pub fn new(file: Arc<dyn File>, limit: Option<u64>) -> io::Result<Self> {
         let len = file.len()?;
-        Ok(Self {
-            file,
-            end: limit.map_or(len, |limit| limit.min(len)),
-            from: 0,
-            bytes: Vec::new(),
-        })
+        let end = limit.map_or(len, |limit| limit.min(len));
+        Ok(Self { file, end, from: 0, bytes: Vec::new() })
     }
 
     /// Returns the bytes from position `at`: at least `wanted` unless the file ends first, and

@@ -138,6 +138,7 @@ impl<'a> Sender<'a> {
         limit: Option<usize>,
         options: SenderOptions<'a>,
     ) -> Self {
+        let limits = limit.into_iter().chain(options.batch_bytes_max);
         Self {
             options,
             producer,
@@ -147,10 +148,7 @@ impl<'a> Sender<'a> {
             partitions,
             key_placement: KeyPlacement::Java,
             unsampled: None,
-            batch_bytes_max: limit
-                .into_iter()
-                .chain(options.batch_bytes_max)
-                .fold(BATCH_BYTES_MAX, usize::min),
+            batch_bytes_max: limits.fold(BATCH_BYTES_MAX, usize::min),
             progress: Progress::for_input(),
             first_unwritten: None,
         }

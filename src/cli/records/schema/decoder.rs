@@ -173,10 +173,8 @@ async fn render<'a>(
     let Some((framed, notation)) =
         part.unframe_owned(&record.headers, bytes).zip(format.notation())
     else {
-        let rendered = Rendered::of(bytes, format);
-        return Ok(
-            rendered.map(|rendered| Ok((rendered.map_err(|error| error.to_string())?, None)))
-        );
+        let Some(rendered) = Rendered::of(bytes, format) else { return Ok(None) };
+        return Ok(Some(rendered.map(|shown| (shown, None)).map_err(|error| error.to_string())));
     };
     let origin = framed.origin.map(String::from);
     let subject = part.subject_of(topic);

@@ -137,13 +137,9 @@ impl Schemas {
             let Some(next) = next else {
                 if path.is_empty() {
                     let parsed = parse(type_of(&schema), text, &references);
-                    return Ok(parsed.map(|schema| KnownSchema {
-                        id,
-                        subject,
-                        context,
-                        guid,
-                        schema,
-                    }));
+                    let known =
+                        parsed.map(|schema| KnownSchema { id, subject, context, guid, schema });
+                    return Ok(known);
                 }
                 references.push(Reference { name, text: text.into() });
                 continue;
@@ -151,12 +147,9 @@ impl Schemas {
             let subject = escape(&subject_in_context_of(&schema, next));
             let next_name = name_of(next);
             let version = next["version"].as_i64().unwrap_or(-1);
-            match self
-                .fetch(&format!(
-                    "/subjects/{subject}/versions/{version}?deleted=true&ignoreAlias=true"
-                ))
-                .await?
-            {
+            let url =
+                format!("/subjects/{subject}/versions/{version}?deleted=true&ignoreAlias=true");
+            match self.fetch(&url).await? {
                 Ok(found) => path.extend([(name, schema), (next_name, found)]),
                 Err(cause) => return Ok(Err(cause)),
             }

@@ -75,10 +75,8 @@ impl FromStr for StartPosition {
 }
 
 fn time_or_age(text: &str) -> Option<StartPosition> {
-    parse_timestamp(text)
-        .map(StartPosition::Time)
-        .or_else(|_| parse_duration(text).map(StartPosition::Age))
-        .ok()
+    let time = parse_timestamp(text).map(StartPosition::Time);
+    time.or_else(|_| parse_duration(text).map(StartPosition::Age)).ok()
 }
 
 #[cfg(test)]

@@ -101,9 +101,8 @@ impl Formatter {
                 Field::Value => self.write_bytes(self.value, record.value.as_deref(), out)?,
             }
             let is_last = index + 1 == self.fields.len();
-            out.write_all(
-                if is_last { &self.line_separator } else { &self.field_separator }.as_bytes(),
-            )?;
+            let separator = if is_last { &self.line_separator } else { &self.field_separator };
+            out.write_all(separator.as_bytes())?;
         }
         Ok(())
     }

@@ -298,9 +298,8 @@ fn selection(flags: &Flags, properties: &mut Properties) -> Result<Selection, Fa
         (Some(topic), None) => Subscription::Topics(vec![topic.to_owned()]),
         (None, Some(pattern)) => Subscription::Pattern(topic_pattern(pattern)?),
         _ => {
-            return Err(Failure::usage(
-                "Exactly one of the following arguments is required: [topic], [include]",
-            ));
+            let message = "Exactly one of the following arguments is required: [topic], [include]";
+            return Err(Failure::usage(message));
         }
     };
     let group = merged(properties, "group.id", flags.value("group")?)?;
@@ -310,9 +309,8 @@ fn selection(flags: &Flags, properties: &mut Properties) -> Result<Selection, Fa
     let start = properties.take_choice("auto.offset.reset", &POSITIONS)?;
     if let Some(index) = flags.parsed("partition")? {
         if group.is_some() {
-            return Err(Failure::usage(
-                "Options group and partition cannot be specified together.",
-            ));
+            let message = "Options group and partition cannot be specified together.";
+            return Err(Failure::usage(message));
         }
         return partition(flags, PartitionIndex::new(index));
     }
