@@ -66,22 +66,17 @@ impl From<ClientError> for Problem {
         use ErrorCode::{
             ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
         };
-        match error.code() {
+        let (cause, what) = match error.code() {
             Some(
                 ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed,
-            ) => Self::new(
-                Cause::Authorization,
-                format_args!("a right is missing at the source: {error}"),
-            ),
-            _ if error.is_rejected_client() => Self::new(
-                Cause::Authentication,
-                format_args!("cannot log in to the source: {error}"),
-            ),
-            _ if error.is_transient() => {
-                Self::new(Cause::Unreachable, format_args!("the source is unreachable: {error}"))
+            ) => (Cause::Authorization, "a right is missing at the source"),
+            _ if error.is_rejected_client() => {
+                (Cause::Authentication, "cannot log in to the source")
             }
-            _ => Self::source_failed(error),
-        }
+            _ if error.is_transient() => (Cause::Unreachable, "the source is unreachable"),
+            _ => return Self::source_failed(error),
+        };
+        Self::new(cause, format_args!("{what}: {error}"))
     }
 }
 

@@ -48,10 +48,8 @@ impl Refresher<'_> {
         let context = self.context;
         let cluster_id = check_cluster(&described, &context.destination.image().cluster_id)?;
         self.check_started(&described)?;
-        let selected = described
-            .topics
-            .iter()
-            .filter(|topic| !topic.internal && context.selects_topic(&topic.name));
+        let all = described.topics.iter();
+        let selected = all.filter(|topic| !topic.internal && context.selects_topic(&topic.name));
         let bytes = selected.clone().map(|topic| topic_bytes(topic.partitions.len())).sum();
         if bytes > context.destination.memory().limit_bytes() / 2 {
             return Err(Problem::other(
@@ -131,10 +129,8 @@ impl Refresher<'_> {
                 && described.cluster_id.as_ref() == Some(&stored.source_cluster_id)
         });
         if should_list && now < since + STARTUP_MAX {
-            return Err(Problem::new(
-                Cause::Unreachable,
-                "the source is unreachable: it lists no topic",
-            ));
+            let text = "the source is unreachable: it lists no topic";
+            return Err(Problem::new(Cause::Unreachable, text));
         }
         Ok(())
     }

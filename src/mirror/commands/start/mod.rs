@@ -159,11 +159,8 @@ fn make_read_only(
         let source_topic_id = state.as_ref().and_then(|state| state.source_topic_id);
         let failed = state.filter(|state| state.state == MirrorState::Failed);
         let state = failed.unwrap_or_else(|| MirroredTopic { source_topic_id, ..starting.clone() });
-        Some(MirroredTopic {
-            state: MirrorState::Failed,
-            error: Some(UNFINISHED_START.to_owned()),
-            ..state
-        })
+        let error = Some(UNFINISHED_START.to_owned());
+        Some(MirroredTopic { state: MirrorState::Failed, error, ..state })
     })?;
     Ok(previous)
 }
@@ -237,11 +234,8 @@ async fn resume(context: &Context, topics: &[Arc<Topic>], source_id: &str) -> Re
     for topic in topics {
         let last_batch =
             |log: LocalLog| log.with_batch(log.offsets().end.plus(-1), BatchIdentity::of).ok()?;
-        let times = logs_of(destination, topic)
-            .flatten()
-            .filter_map(last_batch)
-            .map(|batch| batch.max_timestamp);
-        last_written.insert(topic.name.clone(), times.max());
+        let batches = logs_of(destination, topic).flatten().filter_map(last_batch);
+        last_written.insert(topic.name.clone(), batches.map(|batch| batch.max_timestamp).max());
     }
     context.change_states(last_written.keys().cloned(), |name, failed| {
         info!(topic = %name, "mirroring the topic again");
