@@ -105,13 +105,8 @@ impl KeyRefresh {
     /// not stop the start: the issuer may come up later, and other mechanisms do not need it.
     pub(super) async fn start(broker: &Broker) -> Self {
         let mut tasks = Self::default();
-        let sources: Vec<_> = broker
-            .sasl
-            .get()
-            .into_iter()
-            .flat_map(|listeners| listeners.key_sources())
-            .cloned()
-            .collect();
+        let Some(listeners) = broker.sasl.get() else { return tasks };
+        let sources: Vec<_> = listeners.key_sources().cloned().collect();
         for source in sources {
             let clock = Arc::clone(&broker.env.clock);
             let first = source.refresh(&*clock).await;

@@ -27,11 +27,7 @@ pub(super) fn load(
     let listeners = TlsListeners::new(settings, Arc::clone(&env.clock));
     listeners.prepare(settings.layers(&of_node, &of_cluster), |_| true).map_err(|(index, error)| {
         let source = io::Error::new(io::ErrorKind::InvalidInput, error);
-        BindError::Bind {
-            name: settings.listeners[index].name.clone(),
-            address: addresses[index],
-            source,
-        }
-        .into()
+        let name = settings.listeners[index].name.clone();
+        BindError::Bind { name, address: addresses[index], source }.into()
     })
 }

@@ -50,9 +50,8 @@ impl Services {
         }
         let head = first.map_err(|error| self.restore_error(error))?;
         let metadata = MetadataRoot::Entry { head, version: cluster_version::NEWEST };
-        Ok(self
-            .replace_state(Some(&fenced), ClusterState { metadata, ..fenced.value.clone() })?
-            .value)
+        let converted = ClusterState { metadata, ..fenced.value.clone() };
+        Ok(self.replace_state(Some(&fenced), converted)?.value)
     }
 
     /// This broker's registration raises an old cluster version, which would stop the brokers that

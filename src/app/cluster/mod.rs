@@ -235,11 +235,8 @@ impl Starting {
         if settings.log_dirs != [path.clone()] {
             let reason = "a broker of a cluster has one directory, which is a cache; list one in \
                 log.dirs, and do not set metadata.log.dir";
-            return Err(OpenDirectoryError::CannotServe {
-                path: path.clone(),
-                reason: reason.to_owned(),
-            }
-            .into());
+            let reason = reason.to_owned();
+            return Err(OpenDirectoryError::CannotServe { path: path.clone(), reason }.into());
         }
         CacheDirectory::check(env, path)?;
         let services = Services::connect(settings, &self.network)?;
@@ -288,15 +285,8 @@ impl Starting {
             },
             stale_lease: cache.replace_lease(lease)?,
         };
-        Ok((
-            Prepared {
-                services,
-                cluster_id: state.cluster_id,
-                directory: cache.renew(needed_bytes)?,
-                peers,
-            },
-            candidacy,
-        ))
+        let directory = cache.renew(needed_bytes)?;
+        Ok((Prepared { services, cluster_id: state.cluster_id, directory, peers }, candidacy))
     }
 
     /// Blocks.
@@ -362,12 +352,7 @@ pub async fn open_detached(
 
 fn attach(args: &OpenBroker, store: Arc<Store>) -> Result<Arc<RemoteStorage>, OpenDirectoryError> {
     let path = args.directories[0].path();
-    RemoteStorage::of_cluster(
-        &args.env,
-        store,
-        path,
-        args.settings.store_cache_bytes(),
-        &args.budget,
-    )
-    .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })
+    let cache_bytes = args.settings.store_cache_bytes();
+    RemoteStorage::of_cluster(&args.env, store, path, cache_bytes, &args.budget)
+        .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })
 }
