@@ -130,10 +130,8 @@ impl Renderer {
             return Some(rendered.map(unregistered).map_err(Failure::Other));
         }
         let (Some(framed), Some(notation)) = (part.framed, format.notation()) else {
-            let rendered = Rendered::of(part.bytes, format)?;
-            return Some(
-                rendered.map(unregistered).map_err(|error| Failure::Other(error.to_string())),
-            );
+            let rendering = Rendered::of(part.bytes, format)?.map(unregistered);
+            return Some(rendering.map_err(|error| Failure::Other(error.to_string())));
         };
         let style = Style { notation, labels: self.labels };
         match self.decoder.as_ref()?.decode(part.topic, part.part, framed, style) {

@@ -159,9 +159,8 @@ async fn v3_list_broker_replicas(cluster: Cluster, Path(path): Path<BrokerPath>)
         hosted.map(|partition| ReplicaData::of(cluster, &topic.name, partition, id)).collect()
     };
     let url = format!("/brokers/{id}/partition-replicas");
-    cluster
-        .flat_list("KafkaReplicaList", &url, super::topics::listed(&cluster).await, entries)
-        .await
+    let listed = super::topics::listed(&cluster).await;
+    cluster.flat_list("KafkaReplicaList", &url, listed, entries).await
 }
 
 /// List the reassignments in progress

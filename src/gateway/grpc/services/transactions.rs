@@ -54,10 +54,9 @@ impl api::Transactions for Services {
         if records.is_empty() {
             return Err(invalid("records must not be empty").into());
         }
-        let Sent { status, written } = self
-            .transactions
-            .send(&call.session, &request.id, of_topic(request.topic, records))
-            .await?;
+        let records = of_topic(request.topic, records);
+        let Sent { status, written } =
+            self.transactions.send(&call.session, &request.id, records).await?;
         let response =
             SendInTransactionResponse { results: Vec::new(), transaction: Some(status.into()) };
         let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());

@@ -206,11 +206,8 @@ impl Browser {
                 Err(cause) => Payload::new(Encoding::Readable, Box::default()).with_error(cause),
             }
         });
-        Ok(Some(SchemaExample {
-            subject,
-            version,
-            payload: Payload { schema_id, ..payload.await },
-        }))
+        let payload = Payload { schema_id, ..payload.await };
+        Ok(Some(SchemaExample { subject, version, payload }))
     }
 }
 

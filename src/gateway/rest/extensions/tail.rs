@@ -201,11 +201,10 @@ fn encode(
                 event("record", &presenter.show(partition, record), id)
             }
             Event::Skipped(skipped) => event("skipped", &SkippedOffsets::from(skipped), id),
-            Event::Truncated(..) => event(
-                "truncated",
-                &json!({ "partition": partition.get(), "offset": next.offset.get() }),
-                id,
-            ),
+            Event::Truncated(..) => {
+                let position = json!({ "partition": partition.get(), "offset": next.offset.get() });
+                event("truncated", &position, id)
+            }
         });
     }
     text

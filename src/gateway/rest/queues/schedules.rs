@@ -375,10 +375,8 @@ impl ShownSchedule {
             ScheduleState::Replaced(by) | ScheduleState::Cancelled(by) => (Some(by.get()), None),
             ScheduleState::Fired(to, offset) => {
                 let topic = to.topic.to_string();
-                (
-                    None,
-                    Some(FiredCopy { topic, partition: to.partition.get(), offset: offset.get() }),
-                )
+                let copy = FiredCopy { topic, partition: to.partition.get(), offset: offset.get() };
+                (None, Some(copy))
             }
             _ => (None, None),
         };

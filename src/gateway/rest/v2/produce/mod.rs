@@ -78,9 +78,8 @@ pub(super) async fn produce_to_partition(
     Path((topic, partition)): Path<(String, i32)>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    Target { session: &session, registry: &registry, topic: &topic }
-        .produce(Some(partition), request)
-        .await
+    let target = Target { session: &session, registry: &registry, topic: &topic };
+    target.produce(Some(partition), request).await
 }
 
 /// Where a request writes to.
