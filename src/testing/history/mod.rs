@@ -147,7 +147,10 @@ impl Ledger {
                     writes.inspect(&batch, exchange);
                     match exchange.request.root.text("transactional_id") {
                         Some(id) if batch.is_transactional => transactions.add_batch(id, &batch),
-                        _ if is_sent => writes.acknowledge(batch.partition, batch.offsets),
+                        // An idempotent producer may learn of it from a later batch's response.
+                        _ if is_sent || batch.producer.0 >= 0 => {
+                            writes.acknowledge(batch.partition, batch.offsets);
+                        }
                         _ => {}
                     }
                 }

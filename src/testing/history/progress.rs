@@ -22,7 +22,7 @@ pub(super) struct Progress {
     /// Where the group's next fetch is expected. `None` until one is known to be the group's.
     pub(super) position: Option<i64>,
     frontier: i64,
-    has_offset: bool,
+    pub(super) has_offset: bool,
     /// The time of its last commit or fetch.
     last_active: Option<Timestamp>,
     /// Why the current run of fetches would repeat records.

@@ -125,7 +125,7 @@ impl Report {
                     unfollowed.remove(group);
                 }
                 let key = (group, &partition.topic, partition.topic_id);
-                totals.entry(key).or_default().add(partition, reads, progress, writes);
+                totals.entry(key).or_default().add(group, partition, reads, progress, writes);
             }
         }
         let mut report = Self::default();
@@ -217,6 +217,7 @@ impl Report {
 impl<'a> Totals<'a> {
     fn add(
         &mut self,
+        group: &str,
         partition: &'a Partition,
         reads: &Reads,
         progress: &Progress,
@@ -225,7 +226,10 @@ impl<'a> Totals<'a> {
         let acknowledged = writes.acknowledged(partition);
         self.delivered += progress.delivered.count_shared(acknowledged);
         let partition_reads = &reads.partitions[partition];
-        for passed @ (_, gap) in &progress.gaps {
+        // Without a member or an offset, it may only be a monitor of the lag beside another reader.
+        let exists = progress.has_offset || reads.presence.contains_key(group);
+        let gaps = if exists || progress.is_share { &progress.gaps[..] } else { &[] };
+        for passed @ (_, gap) in gaps {
             let shared = &reads.shared_client_ids;
             for missing in partition_reads.undelivered(progress, passed, acknowledged, shared) {
                 let count = missing.end.abs_diff(missing.start);

@@ -101,6 +101,7 @@ fn any_walk_through_a_partition_is_counted_as_a_list_of_offsets_counts_it() {
         let broker = TestBroker::builder().as_version("4.4").topic("orders", 1).start().unwrap();
         write(&broker, RECORDS as usize);
         let mut reader = Reader::new(&broker, "g");
+        reader.commit(0);
         reader.committed();
         reader.fetch(0);
         let (mut delivered, mut reached) = (vec![0], 1);
@@ -147,6 +148,7 @@ fn each_way_of_passing_records_has_its_cause() {
         let mut reader = Reader::new(&broker, "g");
         assert_eq!(reader.committed(), -1);
         walk(&broker, &mut reader);
+        reader.commit(0);
         broker.crash().unwrap();
         let report = broker.report();
         assert_eq!(counts(&report, "g"), expected, "{report}");
@@ -264,6 +266,23 @@ fn a_lookup_of_the_lag_and_a_peek_at_the_end_are_no_seek() {
     monitor.committed_offsets(partitions, TIMEOUT).unwrap();
     peek(&broker, 3, 1);
     assert_eq!(counts(&broker.report(), "g"), [1, 0, 0, 0], "{}", broker.report());
+    let mut unused = Reader::new(&broker, "unused");
+    unused.committed();
+    Reader::new(&broker, "unused").fetch(4);
+    assert_eq!(broker.report().lost(), 0, "{}", broker.report());
+}
+
+#[test]
+fn a_record_of_an_idempotent_producer_counts_although_its_response_was_lost() {
+    let broker = with_orders();
+    let lose = Fault::error(ErrorCode::RequestTimedOut).api("Produce").after_effect();
+    broker.inject(lose).unwrap();
+    let retry = broker.inject(Fault::hold().api("Produce")).unwrap();
+    let producer = producer(broker.bootstrap_servers());
+    let _delivery = producer.send_result(FutureRecord::<(), _>::to("orders").payload("v")).unwrap();
+    broker.wait_until_fired(retry, 1, TIMEOUT).unwrap();
+    Reader::new(&broker, "g").commit(0);
+    assert_eq!(broker.report().groups[0].acknowledged, 1);
 }
 
 #[test]
